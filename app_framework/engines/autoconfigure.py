@@ -60,8 +60,8 @@ class EnginesAutoConfiguration:
         return EngineTables(sources, engines, across)
 
     @bean(each=engine_names)
-    def engine_health(self, name: str, engines: dict[str, CellEngine]) -> EngineHealth:
+    def engine_health(self, name: str, engines: dict[str, CellEngine], tables: EngineTables) -> EngineHealth:
         """The health of an engine."""
         from app_framework.engines.health import EngineHealth
 
-        return EngineHealth(engines[name])
+        return EngineHealth(engines[name], tables)

@@ -2,46 +2,66 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from threading import Lock
+from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import quote
+from sqlglot import exp
+
+from app_framework.database.model.datatype import DataType
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine
-from app_framework.engines.errors import EngineUnavailableError
-from app_framework.engines.translation import EngineTable
+from app_framework.engines.errors import ChangedColumnError
+from app_framework.engines.translation import EngineTable, find_read_columns
+
+if TYPE_CHECKING:
+    from app_framework.database.model.schema import TableSchema
+
+_log = logging.getLogger(__name__)
 
 TEXTS_CACHED = 500
 """The number of translated queries that a cube remembers."""
 
 
 class Catalog:
-    """Asks an engine for tables: once, or for each version if it has snapshots, whose checks rely on its indexes.
+    """Asks an engine for tables, once for each version.
 
     Args:
         engine: has the tables.
-        openers: a function that asks for each table, by its name on this node.
+        schemas: the tables as this node knows them.
+        open_table: asks for a table by its name on this node.
     """
 
-    def __init__(self, engine: CellEngine, openers: Mapping[str, Callable[[], EngineTable]]) -> None:
+    def __init__(
+        self, engine: CellEngine, schemas: Sequence[TableSchema], open_table: Callable[[str], EngineTable]
+    ) -> None:
         self._engine = engine
-        self._openers = openers
+        self._schemas = schemas
+        self._open_table = open_table
         self._lock = Lock()
-        self._first: Mapping[str, EngineTable] | None = None
         self._known: KnownTables | None = None
         self._version = 0
 
+    @property
+    def changed(self) -> Mapping[tuple[str, str], str]:
+        """The changed columns that the last `read` has found; see `KnownTables`."""
+        return self._known.changed if self._known else {}
+
     def read(self, version: int) -> KnownTables:
         """Return the tables as they are in a version."""
-        if (known := self._known) is not None and (version == self._version or not self._engine._has_snapshots):
+        if (known := self._known) is not None and version == self._version:
             return known
         # Outside of the lock, so that queries do not queue up behind an engine that is away.
-        tables = {name: open_table() for name, open_table in self._openers.items()}
+        tables = {schema.name: self._open_table(schema.name) for schema in self._schemas}
         with self._lock:
-            self._first = self._first or tables
             if self._known is None or self._known.tables != tables:
-                self._known = KnownTables(self._engine, tables, self._first)
+                reported = self.changed
+                self._known = KnownTables(self._engine, tables, self._schemas)
+                for column, change in self._known.changed.items():
+                    if column not in reported:
+                        _log.warning("%s", ChangedColumnError(self._engine.settings.name, *column, change))
             self._version = version
             return self._known
 
@@ -51,34 +71,51 @@ class KnownTables:
 
     Attributes:
         tables: the tables by their names on this node.
-        translate: returns the engine's text for a query with some kinds of bound values.
+        changed: what has happened to each column that differs from the node's, by table and name.
     """
 
-    def __init__(self, engine: CellEngine, tables: Mapping[str, EngineTable], first: Mapping[str, EngineTable]) -> None:
+    def __init__(self, engine: CellEngine, tables: Mapping[str, EngineTable], schemas: Sequence[TableSchema]) -> None:
         self.tables = tables
-        self._engine = engine.settings.name
+        self._engine = engine
+        self._expected = {
+            schema.name: EngineTable(schema.name, {name: column.type.sql for name, column in schema.columns.items()})
+            for schema in schemas
+        }
+        self.changed = {
+            (schema.name, name): change
+            for schema in schemas
+            for name, column in schema.columns.items()
+            if (change := _describe_change(column.type, tables[schema.name].columns.get(name)))
+        }
         # The values of filters are bound, so dashboards ask with few texts.
-        self.translate: Callable[[str, tuple[str, ...]], str] = lru_cache(TEXTS_CACHED)(
-            lambda sql, kinds: engine.translator.translate(sql, kinds, tables)
-        )
-        self._changed = [
-            (name, column)
-            for name, table in first.items()
-            for column, kind in table.columns.items()
-            if _name_type(kind) != _name_type(tables[name].columns.get(column, ""))
-        ]
+        self._translate_text = lru_cache(TEXTS_CACHED)(lambda sql, kinds: self._translate(sql, kinds, {}))
 
     def is_unique(self, table: str, columns: Sequence[str]) -> bool:
         """Return whether the engine keeps the values of some columns unique."""
         return any(unique <= set(columns) for unique in self.tables[table].unique)
 
-    def refuse_changed(self, sql: str) -> None:
-        """Refuse a query that may read a column whose type has changed, because the node would round its values."""
-        for table, column in self._changed:
-            if quote(table) in sql and quote(column) in sql:
-                text = f"column {column!r} of table {table!r} was removed or has another type. Restart the node"
-                raise EngineUnavailableError(f"engine {self._engine!r}: {text}")
+    def translate(self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]) -> str:
+        """Return the engine's text for a query with some kinds of bound values, and tables that are sent with it.
+
+        Raises:
+            ChangedColumnError: it reads a changed column, whose values the node would convert to their former type.
+            UntranslatableError: the engine does not compute a part of it like DuckDB.
+        """
+        if isinstance(query, str) and not sent:
+            return self._translate_text(query, kinds)
+        return self._translate(query, kinds, sent)
+
+    def _translate(self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]) -> str:
+        if self.changed:
+            read = find_read_columns(query, len(kinds), {**self._expected, **sent})
+            if column := min(read & self.changed.keys(), default=None):
+                raise ChangedColumnError(self._engine.settings.name, *column, self.changed[column])
+        return self._engine.translator.translate(query, kinds, {**self.tables, **sent})
 
 
-def _name_type(kind: str) -> str:
-    return "VARCHAR" if kind == ENCODED else kind
+def _describe_change(expected: DataType, present: str | None) -> str:
+    """Return how a column in the engine differs from the node's, "" if it does not."""
+    if present is None:
+        return "was removed or has another type"
+    kind = DataType.of_engine("VARCHAR" if present == ENCODED else present)
+    return "" if kind.sql == expected.sql else f"was {expected.name} and has another type now, {kind.name}"

@@ -44,6 +44,14 @@ class EngineAwayError(EngineFailedError):
         super().__init__(engine, reason, "does not respond")
 
 
+class ChangedColumnError(EngineUnavailableError):
+    """Raised when a query reads a column that is no longer what the node has found at its start."""
+
+    def __init__(self, engine: str, table: str, column: str, change: str) -> None:
+        cure = "Queries that read it are refused until the node is restarted"
+        super().__init__(f"engine {engine!r}: column {column!r} of table {table!r} {change}. {cure}")
+
+
 class RowsReadError(UserError):
     """Raised when a query would read more rows of an engine than allowed."""
 

@@ -62,10 +62,7 @@ class LackingLevels:
         return [*filter(None, (self._tried(name, part) for part, name in used.items()))]
 
     def _try(self, name: str, sql: str) -> LackingLevel | None:
-        words = sqlglot.tokenize(sql, read="duckdb")  # which is also possible for syntax that only DuckDB knows
-        dots = [place for place, word in enumerate(words[:-1]) if word.token_type == TokenType.DOT]
-        read = [(words[place - 1].text, words[place + 1].text) for place in dots]
-        columns = {column: self._types[column] for column in read if column in self._types}
+        columns = {column: self._types[column] for column in list_qualified_columns(sql) if column in self._types}
         if not columns:
             return None
         tables = {
@@ -78,6 +75,13 @@ class LackingLevels:
         except UntranslatableError as error:
             return LackingLevel(name, sql, error.part, columns)
         return None
+
+
+def list_qualified_columns(sql: str) -> list[tuple[str, str]]:
+    """Return the aliases and names of the columns in SQL, which may have syntax that only DuckDB knows."""
+    words = sqlglot.tokenize(sql, read="duckdb")
+    dots = [place for place, word in enumerate(words[:-1]) if word.token_type == TokenType.DOT]
+    return [(words[place - 1].text, words[place + 1].text) for place in dots]
 
 
 def _check_part(node: exp.Expr) -> None:

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 
@@ -46,13 +46,15 @@ class ComparedTable:
     left_out: dict[str, str] = field(default_factory=dict)  # the reason for each column that may not be read
 
 
-def compare_table(engine: CellEngine, name: str, across_partitions: bool | None) -> ComparedTable:
+def compare_table(
+    engine: CellEngine, name: str, across_partitions: bool | None, declared: Mapping[str, str] | None = None
+) -> ComparedTable:
     """Let the engine compute expressions over each column in some rows, and DuckDB the same over the same values.
 
     Raises:
         EngineUnavailableError: the engine does not respond, or does not have the table.
     """
-    table = engine._open_table(name, across_partitions)
+    table = engine._apply_types(engine._open_table(name, across_partitions), declared or {})
     result = ComparedTable()
     with closing(Engine(MEMORY, threads=1)) as duckdb, closing(duckdb.cursor()) as cursor:
         cursor.execute(f"SET TimeZone = {literal(TIME_ZONE)}")

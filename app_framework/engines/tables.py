@@ -11,12 +11,20 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.model.datatype import DataType
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.table_queries import TableQueries
+from app_framework.engines.catalog import Catalog
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine
-from app_framework.engines.errors import EngineAwayError, EngineUnavailableError, InexactError, UntranslatableError
+from app_framework.engines.errors import (
+    ChangedColumnError,
+    EngineAwayError,
+    EngineUnavailableError,
+    InexactError,
+    UntranslatableError,
+)
 from app_framework.engines.rows import EngineRows
 from app_framework.engines.translation import EngineTable
 from app_framework.errors import near_matches
@@ -28,7 +36,7 @@ from app_framework.olap.planner.statement import write_sql
 from app_framework.olap.query import CubeQuery
 
 if TYPE_CHECKING:
-    from app_framework.database.model.schema import Table
+    from app_framework.database.model.schema import Table, TableSchema
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.dimension import Level
 
@@ -51,6 +59,8 @@ class EngineTables(TableQueries, OutsideTables):
         across_partitions: Mapping[str, bool | None],
     ) -> None:
         self._across_partitions = across_partitions
+        self._declared: dict[str, Mapping[str, str]] = {}  # the types in `columns` of each table
+        self._rows: dict[str, EngineRows] = {}  # by the names of the cubes
         self._unsupported: dict[str, Mapping[str, str]] = {}
         self.engines = engines
         self._sources = {name: source.split("/", 1) for name, source in sources.items()}
@@ -72,9 +82,22 @@ class EngineTables(TableQueries, OutsideTables):
         """Return the columns that `columns` has left out, with their types in the engine."""
         return self._unsupported.get(table, {})
 
+    def read_catalogs(self, engine: str) -> None:
+        """Ask an engine for the columns of the tables of its cubes, unless that was done since the last `refresh`."""
+        for rows in [*self._rows.values()]:
+            if rows.engine == engine:
+                rows.catalog.read(rows.version)
+
+    def list_changed_columns(self, engine: str) -> list[str]:
+        """Return a sentence for each column that is known to have changed since the start."""
+        catalogs = [rows.catalog for rows in [*self._rows.values()] if rows.engine == engine]
+        changed = {column: change for catalog in catalogs for column, change in catalog.changed.items()}
+        return [f"{table}.{column} {change}" for (table, column), change in sorted(changed.items())]
+
     def _open_table(self, table: str) -> EngineTable:
         engine, name = self._sources[table]
-        return self.engines[engine]._open_table(name, self._across_partitions.get(table))
+        opened = self.engines[engine]._open_table(name, self._across_partitions.get(table))
+        return self.engines[engine]._apply_types(opened, self._declared.get(table, {}))
 
     def _read_columns(self, tables: Sequence[Table]) -> Mapping[str, Mapping[str, str]]:
         problems: list[ModelProblem] = []
@@ -87,6 +110,7 @@ class EngineTables(TableQueries, OutsideTables):
                 text = f"there is no engine {engine!r} in `engines`."
                 problems.append(ModelProblem(path, "UNKNOWN_ENGINE", text, near, word=engine))
                 continue
+            self._declared[table.name] = table.columns
             try:
                 columns = self._open_table(table.name).columns
                 types = self.engines[engine]._read_types(name)
@@ -97,11 +121,12 @@ class EngineTables(TableQueries, OutsideTables):
             else:
                 self._unsupported[table.name] = {name: kind for name, kind in types.items() if name not in columns}
                 found[table.name] = {name: "VARCHAR" if kind == ENCODED else kind for name, kind in columns.items()}
+                _warn_of_unused_types(table, found[table.name], engine)
         if problems:
             raise ModelError(problems)
         return found
 
-    def rows_of(self, model: CubeModel) -> EngineRows | None:
+    def rows_of(self, model: CubeModel, schemas: Mapping[str, TableSchema]) -> EngineRows | None:
         """Return the rows of a cube, None if they are on this node."""
         places: dict[str, list[str]] = defaultdict(list)
         for join in model.joins.joins.values():
@@ -120,12 +145,14 @@ class EngineTables(TableQueries, OutsideTables):
         referenced = [join for join in model.joins.joins.values() if join.path and not join.is_bridge]
         keys = {join.table.name: join.table.key for join in referenced if join.table != model.joins.base}
         tables += [lookup.table for lookup in _list_lookups(model) if lookup._engine == engine]
-        rows = EngineRows(self.engines[engine], {name: partial(self._open_table, name) for name in tables}, keys, model)
+        catalog = Catalog(self.engines[engine], [schemas[name] for name in dict.fromkeys(tables)], self._open_table)
+        rows = EngineRows(self.engines[engine], catalog, keys, model)
         if problems := [*_find_problems(model, rows)]:
             raise ModelError(problems)
         if model.keeping.levels:
             text = "cube %r: `aggregates` has no effect, because its rows are in engine %r. Remove it, or copy the rows"
             _log.warning(text, model.name, engine)
+        self._rows[model.name] = rows
         return rows
 
 
@@ -142,6 +169,16 @@ class _Trial:
 
     def with_members(self, level: Level, sql: str, values: Sequence[object]) -> _Trial:
         return replace(self, has_members=True)
+
+
+def _warn_of_unused_types(table: Table, found: Mapping[str, str], engine: str) -> None:
+    for column, declared in table.columns.items():
+        if column not in found or DataType.of_engine(found[column]).sql != DataType.of_engine(declared).sql:
+            _log.warning(
+                "table %r: `%s: %s` in `columns` has no effect, because engine %r decides the types. Only a `numeric`"
+                " of PostgreSQL without digits, or with more than 38, can be declared as a decimal, integer or double",
+                *(table.name, column, declared, engine),
+            )
 
 
 def _list_lookups(model: CubeModel) -> Iterator[Lookup]:
@@ -174,6 +211,8 @@ def _find_problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]
             write_sql(planned(), aggregate=_Trial(rows, model))
         except EngineAwayError:
             return  # queries are refused instead
+        except ChangedColumnError:
+            continue  # its queries are refused
         except InexactError as error:
             text = "cube %r: %s %r uses %s in engine %r. Queries with it are refused. Add a column to its table instead"
             _log.warning(text, model.name, kind, name, error, rows.engine)

@@ -17,11 +17,13 @@ ADDRESS = "chdb://memory"
 runner = ContextRunner(auto=[DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration])
 
 
-def over(source: Mapping[str, str], dimensions: object = None, table: str = "facts", **engine: object) -> ContextRunner:
+def over(
+    source: Mapping[str, str], dimensions: object = None, table: str = "facts", columns: object = None, **engine: object
+) -> ContextRunner:
     """Return an application with a cube over a table with the columns `id` and `v`."""
     cube = {"dimensions": dimensions or {"Id": ["id"]}, "measures": {"n": {"count": "*"}, "total": {"sum": "v"}}}
     settings = {
-        "database": {"tables": {table: {"source": dict(source)}}},
+        "database": {"tables": {table: {"source": dict(source), "columns": columns or {}}}},
         "schemas": {"S": {"base": table, "cubes": {"c": cube}}},
         **({"engines": {"w": {"url": ADDRESS, **engine}}} if "engine" in source else {}),
     }

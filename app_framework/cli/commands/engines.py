@@ -37,7 +37,7 @@ def check(selection: Selection, engine: str | None) -> None:
         raise CommandError(described, f"Use one of: {', '.join(known)}" if known else "Configure one there.")
     tables = environment.bind(DatabaseProperties).tables.values()
     sources = {
-        (declared.source.engine, declared.source.merge_across_partitions): None
+        (declared.source.engine, declared.source.merge_across_partitions): declared._types
         for declared in tables
         if declared.source
     }
@@ -48,7 +48,12 @@ def check(selection: Selection, engine: str | None) -> None:
             try:
                 are_equal.append(_report(name, [*compare(connected)]))
                 for source, across_partitions in (pair for pair in sources if pair[0].startswith(f"{name}/")):
-                    table = compare_table(connected, source.removeprefix(f"{name}/"), across_partitions)
+                    table = compare_table(
+                        connected,
+                        source.removeprefix(f"{name}/"),
+                        across_partitions,
+                        sources[source, across_partitions],
+                    )
                     are_equal.append(_report(source, table.compared))
                     for column, reason in table.left_out.items():
                         click.echo(f"  column {column} is left out: {reason}")

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 
 from sqlglot import exp
 
+from app_framework.database.model.datatype import DataType
+
 MARK = "\0"
 """Surrounds the name of a bound value. No statement of PostgreSQL can have this character."""
 MARGIN = "margin"
@@ -15,11 +17,12 @@ REFUSAL = re.compile(r"<refused: (.*)>", re.DOTALL)
 """Finds the reason in an error that `refuse` has caused, whatever the language of the server is."""
 
 FORM = "form"
-"""The key of the `TextForm` of a column that reaches a query as it is stored."""
+"""The key of the `TextForm` or `NumberForm` of a column that reaches a query as it is stored."""
 STORED = "stored"
 """The key of the column as it is stored, on an expression that converts it."""
 CALENDAR = "calendar"
 """The key of a part or period and its column, on an expression that computes it."""
+_INTEGER_BITS = {"SMALLINT": 16, "INTEGER": 32, "BIGINT": 64}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +32,27 @@ class TextForm:
     type: str  # the SQL of its type, without a length
     collation: int
     is_enum: bool  # whether it fails for texts that are not among its labels
+
+
+@dataclass(frozen=True, slots=True)
+class NumberForm:
+    """A `numeric` that may have any digits, for which the application has declared a type."""
+
+    type: DataType
+
+    @staticmethod
+    def allows(kind: DataType) -> bool:
+        """Return whether such a column can be given a type."""
+        return kind.family == "decimal" or kind.sql in (*_INTEGER_BITS, "DOUBLE")
+
+    def write_fits(self) -> str:
+        """Return the template of the test whether the type has the value `{0}`. NaN is greater than all numbers."""
+        if self.type.family == "decimal":
+            return f"abs({{0}}) < 1e{self.type.width - self.type.scale} AND {{0}} = trunc({{0}}, {self.type.scale})"
+        if self.type.sql == "DOUBLE":  # whose shortest text is the same number
+            return "{0} = CAST(CAST(CAST({0} AS float8) AS text) AS numeric)"
+        limit = 2 ** (_INTEGER_BITS[self.type.sql] - 1)
+        return f"{{0}} >= -{limit} AND {{0}} < {limit} AND {{0}} = trunc({{0}})"
 
 
 def write(template: str, *values: exp.Expr) -> exp.Expr:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from sqlglot import exp
 
 from app_framework.engines.conversions import TIMES
-from app_framework.engines.number_types import WHOLE, has_type
+from app_framework.engines.number_types import NUMBERS, WHOLE, has_type
 from app_framework.engines.postgresql.fragments import CALENDAR, FORM, MARGIN, MARK, STORED, TextForm, render
 
 DAY = "start of day"
@@ -109,7 +109,7 @@ def _test_stored(test: _Test) -> str:
     form: TextForm | None = column.meta.get(FORM)
     if test.sign is exp.Is:
         return f"{name} IS NULL"
-    if has_type(column, {"DECIMAL"}):
+    if has_type(column, NUMBERS):
         is_plain = len(test.values) == 1 and not test.is_array
         return f"{name} {_SIGNS[test.sign]} {render(test.values[0])}" if is_plain else _test_among(name, test)
     if form is None or test.sign is not exp.EQ:

@@ -20,7 +20,7 @@ from sqlglot.optimizer.scope import Scope, traverse_scope
 from app_framework.engines.conversions import ENCODED, TEXTS, TIMES
 from app_framework.engines.errors import InexactError, UntranslatableError
 from app_framework.engines.number_types import FLOATS, INTEGERS, NUMBERS, WHOLE, has_type, read_scale
-from app_framework.engines.postgresql.fragments import CALENDAR, FORM, MARK, STORED, refuse, render, write
+from app_framework.engines.postgresql.fragments import CALENDAR, FORM, MARK, STORED, NumberForm, refuse, render, write
 from app_framework.engines.postgresql.indexes import keep_indexes
 from app_framework.engines.translation import (
     KEY,
@@ -155,6 +155,10 @@ def _column(node: exp.Column) -> exp.Expr:
     if has_type(node, {ENCODED}):
         found = write('CAST({0} AS text) COLLATE "default"', node)
         found.type = exp.DataType.build("TEXT")
+    elif isinstance(form := node.meta.get(FORM), NumberForm):
+        if isinstance(node.parent, exp.EQ) and _is_in_join(node):  # which is exact, and can use an index
+            return node
+        found = _convert_number(node, form)
     elif has_type(node, {"DECIMAL"}) and _may_hide_nan(node):
         refusal = refuse(f"column {node.name!r} has NaN, which is not a decimal", node, "numeric")
         found = write("CASE WHEN {0} = 'NaN' THEN {1} ELSE {0} END", node, refusal)
@@ -162,6 +166,14 @@ def _column(node: exp.Column) -> exp.Expr:
         return node
     found.meta[STORED] = node.copy()
     return found
+
+
+def _convert_number(column: exp.Column, form: NumberForm) -> exp.Expr:
+    """Return a `numeric` in its declared type. A plain cast would round a value that does not fit."""
+    kind = write_type(exp.DataType.build(form.type.sql, dialect="duckdb"))
+    reason = f"column {column.name!r} has a value that does not fit {form.type.name}, its type in `columns`"
+    template = f"CASE WHEN {form.write_fits()} THEN CAST({{0}} AS {kind}) WHEN {{0}} IS NOT NULL THEN {{1}} END"
+    return write(template, column, refuse(reason, column, kind))
 
 
 def _may_hide_nan(node: exp.Column) -> bool:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, closing, suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from sqlglot import exp
@@ -13,12 +14,13 @@ from typing_extensions import override
 
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT
 from app_framework.database.errors import QueryTimeoutError
+from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine, EngineSettings, NativeValue, Reading
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError
 from app_framework.engines.number_types import DIGITS_MAX
-from app_framework.engines.postgresql.fragments import MARK, TextForm
+from app_framework.engines.postgresql.fragments import MARK, NumberForm, TextForm
 from app_framework.engines.postgresql.rules import RULES, TRANSLATOR, write_type
 from app_framework.engines.postgresql.transaction import Connections, Transaction
 from app_framework.engines.sent_tables import ZONED, SentTable
@@ -94,7 +96,8 @@ class PostgreSQL(CellEngine):
 
     @override
     def table(self, name: str) -> EngineTable:
-        described = [column for column in self._ask_catalog(_COLUMNS, name) if _choose_type(column)]
+        columns = self._ask_catalog(_COLUMNS, name)
+        described = [column for column in columns if _choose_type(column)]
         types = {column["name"]: _choose_type(column) for column in described}
         forms = {
             column["name"]: TextForm(column["plain"], column["collation"], column["is_enum"])
@@ -102,7 +105,16 @@ class PostgreSQL(CellEngine):
             if types[column["name"]] == ENCODED and _is_comparable(column)
         }
         unique = tuple(frozenset(index["columns"]) for index in self._ask_catalog(_UNIQUE, name))
-        return EngineTable(name, types, forms=forms, unique=unique)
+        numbers = [column["name"] for column in columns if column["type"] == "numeric" and column["is_readable"]]
+        untyped = tuple(column for column in numbers if column not in types)
+        return EngineTable(name, types, forms=forms, unique=unique, untyped=untyped)
+
+    @override
+    def _apply_types(self, table: EngineTable, declared: Mapping[str, str]) -> EngineTable:
+        kinds = {name: DataType.of_engine(declared[name]) for name in table.untyped if name in declared}
+        forms = {name: NumberForm(kind) for name, kind in kinds.items() if NumberForm.allows(kind)}
+        types = {name: kinds[name].sql for name in forms}
+        return replace(table, columns={**table.columns, **types}, forms={**table.forms, **forms})
 
     @override
     def _read_types(self, table: str) -> Mapping[str, str]:

@@ -7,6 +7,7 @@ everything else from the cells: formulas, shares, ranks, conditions on measures,
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Mapping
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from app_framework.database import RowStream
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.model_constraint import ModelConstraint
+    from app_framework.database.model.schema import TableSchema
     from app_framework.olap.execution.drillthrough import CellRowInput
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.planner.plan import QueryPlan
@@ -68,8 +70,8 @@ class OutsideTables(ABC):
     promises: frozenset[ModelConstraint]
 
     @abstractmethod
-    def rows_of(self, model: CubeModel) -> OutsideRows | None:
-        """Return the rows of a cube, None if they are on this node.
+    def rows_of(self, model: CubeModel, schemas: Mapping[str, TableSchema]) -> OutsideRows | None:
+        """Return the rows of a cube, None if they are on this node. `schemas` has all tables of the node.
 
         Raises:
             ModelError: only some of its tables are in an engine, or the engine cannot compute a level or measure.

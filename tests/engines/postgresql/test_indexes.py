@@ -202,3 +202,16 @@ def test_generated_filters_on_times_keep_the_rows_of_duckdb(
             question = draw.choice([{"where": filters[0]}, {"any": filters}])
             question["time-zone"] = draw.choice(["UTC", "Pacific/Kiritimati", "-11:00", "America/Sao_Paulo"])
             assert asked(there, **question) == asked(here, **question), question
+
+
+@pytest.mark.parametrize("declared", ["int64", "decimal(9,0)"])
+def test_a_numeric_with_a_declared_type_is_looked_up(database: ForeignDatabase, scans: Plans, declared: str) -> None:
+    database.execute(f"""
+        CREATE TABLE IF NOT EXISTS loose AS
+        SELECT i AS id, CAST(i % 2000 AS numeric) AS v FROM generate_series(1, {ROWS}) AS i;
+        CREATE INDEX IF NOT EXISTS loose_v ON loose (v); ANALYZE loose""")
+    with over({"engine": "w/loose"}, {"V": ["v"]}, columns={"v": declared}, url=database.address).run() as context:
+        scans()
+        for members in ([7], [7, 8], [*range(30)]):
+            assert asked(context, measures=["total"], where={"v": members}) == [(20 * sum(members),)]
+            assert_indexed(scans, 20 * len(members))
