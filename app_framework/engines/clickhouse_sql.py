@@ -13,6 +13,7 @@ from app_framework.engines import clickhouse_floats as floats
 from app_framework.engines.conversions import TEXTS, TIMES
 from app_framework.engines.errors import InexactError, UntranslatableError
 from app_framework.engines.number_types import FLOATS, INTEGERS, NUMBERS, has_type, list_operands, read_scale
+from app_framework.engines.patterns import write_pattern
 from app_framework.engines.translation import (
     KEY,
     Rule,
@@ -370,6 +371,11 @@ def _date(node: exp.DateFromParts) -> exp.Expr:
     return call("if", call("throwIf", call("ifNull", parts, 0), "there is no such day"), exp.null(), found.copy())
 
 
+def _like(node: exp.Like) -> exp.Expr:
+    pattern = write_pattern(node, lambda text: call("replaceAll", text, "\\", "\\\\"))
+    return call("notLike" if node.args.get("negate") else "like", node.this, pattern)
+
+
 def _unnested(node: exp.Explode) -> exp.Expr:
     """Return the values of a list. Each one is cast like a single value."""
     if not isinstance(node.this, exp.Cast):
@@ -460,6 +466,7 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.Monthname: lambda node: call("dateName", "month", node.this),
     exp.Dayname: lambda node: call("dateName", "weekday", node.this),
     exp.Contains: lambda node: call("greater", call("position", node.this, node.expression), 0),
+    exp.Like: _like,
     exp.Explode: _unnested,
 }
 FUNCTIONS: Mapping[str, Any] = {

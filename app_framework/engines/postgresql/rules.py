@@ -19,7 +19,10 @@ from sqlglot.optimizer.scope import Scope, traverse_scope
 
 from app_framework.engines.conversions import ENCODED, TEXTS, TIMES
 from app_framework.engines.errors import InexactError, UntranslatableError
+from app_framework.engines.intervals import SHIFT
 from app_framework.engines.number_types import FLOATS, INTEGERS, NUMBERS, WHOLE, has_type, read_scale
+from app_framework.engines.patterns import write_pattern
+from app_framework.engines.postgresql import times
 from app_framework.engines.postgresql.fragments import CALENDAR, FORM, MARK, STORED, NumberForm, refuse, render, write
 from app_framework.engines.postgresql.indexes import keep_indexes
 from app_framework.engines.translation import (
@@ -44,7 +47,6 @@ PARTS = {
     exp.Hour: "hour", exp.Minute: "minute", exp.DayOfYear: "doy", exp.Week: "week", exp.WeekOfYear: "week",
     exp.DayOfWeekIso: "isodow",
 }  # fmt: skip
-PERIODS = ("year", "quarter", "month", "week", "day", "hour", "minute")
 TYPE_NAMES = {
     "TINYINT": "int2", "SMALLINT": "int2", "INT": "int4", "BIGINT": "int8", "INT128": "numeric(39, 0)",
     "FLOAT": "float4", "DOUBLE": "float8", "BOOLEAN": "bool", "DATE": "date", "TIMESTAMP": "timestamp",
@@ -406,51 +408,15 @@ def _of_texts(template: str) -> Rule:
     return rule
 
 
+def _like(node: exp.Like) -> exp.Expr:
+    if not all(map(_may_be_text, (node.this, node.expression))):
+        raise UntranslatableError("like of other values than texts")
+    pattern = write_pattern(node, lambda text: call("replace", text, "\\", "\\\\"))
+    return write("{0} NOT LIKE {1}" if node.args.get("negate") else "{0} LIKE {1}", node.this, pattern)
+
+
 def _end(node: exp.Left | exp.Right) -> exp.Expr:
     return write(f"{node.key}({{0}}, CAST({{1}} AS int4))", node.this, node.expression)
-
-
-# Times
-
-
-def _local(value: exp.Expr) -> exp.Expr:
-    """Return a date as a time without a zone. PostgreSQL would give it the zone of the session."""
-    return value if has_type(value, TIMES) else write("CAST({0} AS timestamp)", value)
-
-
-def _part(name: str) -> Rule:
-    def rule(node: exp.Expr) -> exp.Expr:
-        value = node.expressions[0] if isinstance(node, exp.Anonymous) else node.this
-        found = write(f"CAST(date_part('{name}', {{0}}) AS int8)", _local(value))
-        if name in ("year", "isoyear"):  # the other parts of infinity are null anyway
-            refusal = refuse("a year before Christ is not computed like in DuckDB", value, "int8")
-            first_day = write("CAST('0001-01-01' AS date)") if has_type(value, {"DATE"}) else exp.convert("0001-01-01")
-            template = "CASE WHEN NOT isfinite({0}) THEN NULL WHEN {0} < {1} THEN {2} ELSE {3} END"
-            found = write(template, value, first_day, refusal, found)
-        if isinstance(value, exp.Column):
-            found.meta[CALENDAR] = (name, value)
-        found.type = exp.DataType.build("BIGINT")
-        return found
-
-    return rule
-
-
-def _start_of_period(node: exp.TimestampTrunc | exp.DateTrunc) -> exp.Expr:
-    unit = node.args["unit"].name.lower()
-    if unit not in PERIODS:
-        raise UntranslatableError(f"date_trunc('{unit}')")
-    found = write(f"date_trunc('{unit}', {{0}})", _local(node.this))
-    found.type = exp.DataType.build("TIMESTAMPTZ" if has_type(node.this, {"TIMESTAMPTZ"}) else "TIMESTAMP")
-    if isinstance(node.this, exp.Column):
-        found.meta[CALENDAR] = (f"start of {unit}", node.this)
-    return found
-
-
-def _date(node: exp.DateFromParts) -> exp.Expr:
-    parts = [node.args.get(name) for name in ("year", "month", "day")]
-    if None in parts:
-        raise UntranslatableError("make_date")
-    return write("make_date(CAST({0} AS int4), CAST({1} AS int4), CAST({2} AS int4))", *filter(None, parts))
 
 
 # Aggregations
@@ -523,8 +489,8 @@ def _where(node: exp.Where) -> exp.Expr:
 
 
 RULES: Mapping[type[exp.Expr], Any] = {
-    **{kind: _part(name) for kind, name in PARTS.items()},
-    **dict.fromkeys((exp.TimestampTrunc, exp.DateTrunc), _start_of_period),
+    **{kind: times.build_part_rule(name) for kind, name in PARTS.items()},
+    **dict.fromkeys((exp.TimestampTrunc, exp.DateTrunc), times.start_of_period),
     **dict.fromkeys((exp.Count, exp.Abs, exp.Exists, exp.Order, exp.Having), as_it_is),
     **dict.fromkeys((exp.LogicalOr, exp.RowNumber, exp.Window), as_it_is),  # for bridge tables
     **dict.fromkeys((exp.Add, exp.Sub, exp.Mul), _calculated),
@@ -570,15 +536,18 @@ RULES: Mapping[type[exp.Expr], Any] = {
     exp.StartsWith: _of_texts("starts_with({0}, {1})"),
     exp.EndsWith: _of_texts("right({0}, length({1})) = {1}"),
     exp.Contains: _of_texts("strpos({0}, {1}) > 0"),
-    exp.DateFromParts: _date,
-    exp.Monthname: lambda node: write("to_char({0}, 'FMMonth')", _local(node.this)),
-    exp.Dayname: lambda node: write("to_char({0}, 'FMDay')", _local(node.this)),
+    exp.Like: _like,
+    exp.DateDiff: times.subtract_times,
+    exp.DateFromParts: times.make_date,
+    exp.Monthname: lambda node: write("to_char({0}, 'FMMonth')", times.as_local(node.this)),
+    exp.Dayname: lambda node: write("to_char({0}, 'FMDay')", times.as_local(node.this)),
     exp.Explode: named("unnest"),
 }
 FUNCTIONS: Mapping[str, Any] = {
     KEY: lambda node: write("CAST({0} AS text)", call("ROW", *node.expressions)),
     "timezone": shown_in_utc(lambda moment: write("timezone('UTC', {0})", moment)),
-    "isoyear": _part("isoyear"),
+    "isoyear": times.build_part_rule("isoyear"),
+    SHIFT: times.shift,
     "from_json": _read_list,
     "row": as_it_is,
 }
