@@ -11,6 +11,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
+from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import EngineError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
@@ -220,10 +221,10 @@ class Survey:
 
     def _ask(self, sql: str) -> Sequence[Any]:
         """Return the first row of a result; nothing if it has none, or if an expression fails on some row."""
-        if self.join is not None and any(join.table._engine for join in self.tree.joins.values()):
-            return ()  # it is judged like a table whose rows come later
         try:
             rows = self.run(sql.replace(DAY, f"CAST({self.day} AS DATE)") if self.day else sql)
+        except StandInError:  # an engine has not sent the table, so it is judged like one whose rows come later
+            return ()
         except EngineError as error:
             if error.kind == "interrupted":
                 raise

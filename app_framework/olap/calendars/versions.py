@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.query_pool import PendingResult
     from app_framework.database.versions.history import DataView
     from app_framework.olap.calendars.membership import CalendarRoles
+    from app_framework.olap.execution.external_engine import OutsideRows
     from app_framework.olap.query import CubeQuery
 
 STATES_MAX = 256
@@ -38,10 +39,18 @@ class ModelVersions:
         model: the model as it was built.
         database: has the rows.
         rebuild: returns the model with other roles of its levels.
+        outside: has the rows instead of the database. The survey of the start has not seen them.
     """
 
-    def __init__(self, model: CubeModel, database: Database, rebuild: Callable[[CalendarRoles], CubeModel]) -> None:
+    def __init__(
+        self,
+        model: CubeModel,
+        database: Database,
+        rebuild: Callable[[CalendarRoles], CubeModel],
+        outside: OutsideRows | None = None,
+    ) -> None:
         self._built = model
+        self._outside = outside
         self._roles = model._roles  # those that the survey of the start has found
         self._database = database
         self._rebuild = rebuild
@@ -49,7 +58,7 @@ class ModelVersions:
         self._by_state = RecentValues[Hashable, "CalendarRoles"](STATES_MAX)
         self._by_request = RecentValues[tuple[str, int | None], "CalendarRoles"](STATES_MAX)
         self._models = RecentValues["CalendarRoles", CubeModel](MODELS_MAX)
-        if self._roles and (changed := self._find_last_change()) <= self._roles.version:
+        if self._roles and outside is None and (changed := self._find_last_change()) <= self._roles.version:
             self._by_state.keep(changed, self._roles)
 
     def affects(self, query: CubeQuery) -> bool:
@@ -106,15 +115,20 @@ class ModelVersions:
     def _survey(self, cursor: Cursor, branch: str, view: DataView) -> CalendarRoles:
         assert self._roles is not None
         state = self._name_state(branch, view.version)
-        if (roles := self._by_state.get(state)) is None:
-            roles = self._roles.survey_again(cursor.rows, view.sources)
-            # A read of the newest version may run without a transaction, and then sees the commits that come.
-            if view.sources or self._find_last_change() <= view.version:
-                self._by_state.keep(state, roles)
+        if (roles := self._by_state.get(state)) is not None:
+            return roles
+        if self._outside is not None:
+            return self._by_state.keep(state, self._outside.survey_calendars(cursor, self._built, self._roles))
+        roles = self._roles.survey_again(cursor.rows, view.sources)
+        # A read of the newest version may run without a transaction, and then sees the commits that come.
+        if view.sources or self._find_last_change() <= view.version:
+            self._by_state.keep(state, roles)
         return roles
 
     def _name_state(self, branch: str, version: int) -> Hashable:
         """Return a value that is the same as long as the rows of the surveyed tables are."""
+        if self._outside is not None:
+            return self._outside.version
         changed = self._find_last_change()
         is_present = branch == MASTER and version >= (changed or core_of(self._database).snapshots.opened)
         return changed if is_present else (branch, version)

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.model_constraint import ModelConstraint
     from app_framework.database.model.schema import TableSchema
+    from app_framework.olap.calendars.membership import CalendarRoles
     from app_framework.olap.execution.drillthrough import CellRowInput
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.planner.plan import QueryPlan
@@ -54,6 +55,10 @@ class OutsideRows(ABC):
             timeout_s: the time for all queries together.
             model: the model of the cube, with the levels that the query defines.
         """
+
+    @abstractmethod
+    def survey_calendars(self, cursor: Cursor, model: CubeModel, roles: CalendarRoles) -> CalendarRoles:
+        """Return the roles of the levels for the present rows, given those that the start has found without rows."""
 
     @abstractmethod
     def reading(self, stream: RowStream, model: CubeModel, cell: QueryPlan) -> CellRowInput:
