@@ -240,6 +240,7 @@ SPADE = [
     ("POST /cubes/pay/query", ADMIN),
     ("POST /studio/cubes/pay/export", ADMIN),
     ("POST /studio/cubes/pay/period", ADMIN),
+    ("POST /studio/cubes/pay/periods", ADMIN),
     ("POST /cubes/flights/query", READER),
     ("GET /databases/Pitchfork/query", READER),
     ("GET /databases/Open/conflicts", READER),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -35,6 +36,13 @@ def refresh_tables_sync(database: Database, tables: Iterable[str], timeout_s: fl
             if asyncio.get_running_loop() is queues[0].loop:
                 raise StaleTableError(queues[0].table, "this call blocks the event loop. Await the query instead")
         asyncio.run_coroutine_threadsafe(_await_all(queues, timeout_s), queues[0].loop).result()
+
+
+def read_source_age_s(database: Database, tables: Iterable[str]) -> float | None:
+    """Return the age from which on each change of their sources is in some tables; None if that is not known."""
+    times_s = [queue.complete_s for queue in _list_queues(database, tables)]
+    known_s = [time_s for time_s in times_s if time_s is not None]
+    return time.monotonic() - min(known_s) if known_s and len(known_s) == len(times_s) else None
 
 
 def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue]:

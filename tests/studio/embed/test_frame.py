@@ -1,7 +1,6 @@
 """An embedded dashboard, in pages of two tenants at another origin."""
 
 import re
-from contextlib import closing
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -112,31 +111,11 @@ def test_a_refused_token_is_explained_in_the_words_of_a_customer(chromium, site,
 def test_a_hint_comes_without_advice_for_the_author(page, site):
     def add_hint(route):
         hint = "Some members are not shown. To show them, add `all-members: [product]`."
-        route.fulfill(json=route.fetch().json() | {"hints": [hint]})
+        route.fulfill(json=[result | {"hints": [hint]} for result in route.fetch().json()])
 
-    page.route("**/cubes/whole/query", add_hint)
+    page.route("**/cubes/query", add_hint)
     note = show(page, site).get_by_role("article", name="Products").locator(".problem")
     expect(note).to_have_text("Some members are not shown.")
-
-
-def test_under_workers_only_a_change_makes_the_cards_read_again_soon(chromium, site, node):
-    with closing(chromium.new_context()) as context:
-        context.add_init_script("""window.pauses = [];
-            const wait = setTimeout;
-            window.setTimeout = (run, pause) => (pauses.push(pause), wait(run, pause));""")
-        context.route(
-            "**/cubes/*/overview*", lambda route: route.fulfill(json=route.fetch().json() | {"has_workers": True})
-        )
-        frame = show(context.new_page(), site)
-        wait_for = """(pause) => new Promise((done, fail) => {
-            setInterval(() => pauses.includes(pause) && done(), 50);
-            setTimeout(() => fail(new Error(`${pauses}`)), 60_001);
-        })"""
-        frame.evaluate(wait_for, 64_000)
-        assert 16_000 not in frame.evaluate("pauses")
-        add_order(node, "alp", 7)
-        frame.evaluate(wait_for, 16_000)
-        add_order(node, "alp", 0)
 
 
 def test_a_note_of_several_cards_appears_once(page, site, node):

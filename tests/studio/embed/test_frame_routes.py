@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from app_framework.database import Database
 from app_framework.testing import Client
 from tests.studio.embed.shops import CARDS, STAFF, VIEWS, issue_token, prepare
 
@@ -73,6 +74,51 @@ def test_the_scope_of_a_period_is_checked_like_a_query(viewer, scope):
     assert viewer.post("/embed/cubes/sales/period", json={"scope": scope}).status_code == 403
     selection = {"measures": ["revenue"], **scope}
     assert viewer.post("/embed/cubes/sales/period", json={"selection": selection}).status_code == 403
+    for closed in ({"scope": scope}, {"selection": selection}):
+        assert viewer.post("/embed/cubes/sales/periods", json={"periods": [{}, closed]}).status_code == 403
+
+
+def test_a_list_of_periods_has_the_plan_of_each_and_a_limit(viewer):
+    periods = [{"range": "last 7 days", "compare": "previous"}, {"trend": "month"}]
+    alone = [viewer.post("/embed/cubes/sales/period", json=period).json() for period in periods]
+    assert viewer.post("/embed/cubes/sales/periods", json={"periods": periods}).json() == alone
+    assert viewer.post("/embed/cubes/sales/periods", json={"periods": [{}] * 11}).is_client_error
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("cube", ["sales", "whole"])
+def test_the_days_with_data_stay_cached_until_the_viewers_own_rows_change(node, viewer, cube, monkeypatch):
+    def read_first_day():
+        plan = viewer.post(f"/embed/cubes/{cube}/period", json={}).json()
+        assert [*plan["versions"].values()] == [node[Database].version]
+        return plan["data"]["from"]
+
+    def add_order(shop):
+        order = {"id": 2, "shop": shop, "created": "2001-02-03T20:00:00Z", "product": "Old", "total": 1}
+        Client(node, token=STAFF).post("/database/tables/orders/rows", json=[order]).raise_for_status()
+
+    add_order("alp")
+    first = read_first_day()
+    add_order("alp")
+    with monkeypatch.context() as patch:
+        patch.setattr("app_framework.studio.periods.reader.is_cacheable", lambda _: pytest.fail("it was read again"))
+        assert read_first_day() == first
+    add_order("bay")
+    assert read_first_day() == "2001-02-03" != first
+
+
+def test_only_a_response_that_is_asked_for_its_state_has_it(viewer):
+    query = {"measures": ["orders"]}
+    asking = {"Accept": "application/json; state=true"}
+    responses = [
+        viewer.post("/cubes/sales/query", json=query, headers=asking),
+        viewer.post("/cubes/sales/query", json=query, headers=asking),
+        viewer.post("/cubes/query", json=[{"cube": "sales", **query}], headers=asking),
+        viewer.post("/embed/cubes/sales/periods", json={"periods": [{}]}, headers=asking),
+    ]
+    assert len({response.headers["x-state"] for response in responses}) == 1
+    assert "x-source-age" not in responses[0].headers  # its table polls no source
+    assert "x-state" not in viewer.post("/cubes/sales/query", json=query).headers  # the same one, from the cache
 
 
 def test_a_wrong_scope_has_only_its_own_error(viewer):

@@ -67,6 +67,12 @@ def test_the_owner_of_a_shop_sees_its_orders_live(chromium, address, tmp_path):
         expect(products).not_to_contain_text(re.compile("Leash|Fins"))
         expect(frame.locator(".tile .problem")).to_have_text([""] * 6)
 
+        # Whichever worker responds says that it has read the table lately, so that the page can stop reloading.
+        token = page.request.post(f"{address}/analytics-token").json()
+        headers = {"Authorization": f"Bearer {token}", "Accept": "application/json; state=true"}
+        response = page.request.post(f"{address}/cubes/sales/query", data={"measures": ["orders"]}, headers=headers)
+        assert 0 <= float(response.headers["x-source-age"]) < WAIT_MS / 1000
+
 
 def test_the_dashboard_takes_at_most_30_lines_beyond_the_model_and_its_cards():
     settings = FILES["application.yml"].partition("\nsecurity:")[2]

@@ -110,7 +110,11 @@ export interface Client<T extends Record<keyof T, CubeFields> = AnyModel> {
     cube: C,
     query: Query<T[C], M, L, D>,
     onResult: (result: QueryResult<RowOf<T[C], M | L>>) => void,
-    options?: Options & { onError?: (error: Error) => void },
+    options?: Options & {
+      onError?: (error: Error) => void;
+      /** The node tells only of changes to this viewer's rows, at a pace that it can serve. Use it with many tenants. */
+      quiet?: boolean;
+    },
   ): () => void;
 
   /** Shows a dashboard of `studio.embed.dashboards` in the place of an element's content. `accent` is a colour of CSS. */
