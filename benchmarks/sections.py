@@ -54,7 +54,9 @@ from benchmarks.totals import subtotals_and_distinct
 from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_with_numpy
-from benchmarks.viewers import measure_viewers
+from benchmarks.viewers.crowd import measure_crowd
+from benchmarks.viewers.memory import measure_viewers_memory
+from benchmarks.viewers.one_dashboard import compare_dashboard
 from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.shop import LAYOUTS, Layout
 from benchmarks.written_loads import written_loads
@@ -226,7 +228,6 @@ Java 17.""",
             "kept": Comparison(kept_answers),
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
-            "viewers": _without_facts(measure_viewers),
             "answers": Comparison(large_answers, 20),
             "sql": Comparison(sql_over_the_wire),
             "clickhouse": Comparison(lambda _: engine_queries()),
@@ -237,6 +238,19 @@ Java 17.""",
             "sql-connections": Experiment(idle_connections, 1),
             "clickhouse-memory": _without_facts(engine_memory),
             "spark": _without_facts(compare_with_spark, 5),
+        },
+    ),
+    Section(
+        "tenants",
+        "Embedded dashboards",
+        """\
+The dashboard has the six cards of the guide, in the time zone of Vienna. Each tenant has 1,000 orders, and all times
+are the processor time of the node. One dashboard runs in a Chromium that already has the files. The thousand replay
+its requests and messages over shared HTTP connections, each with a WebSocket of its own. Every order is a commit.""",
+        {
+            "viewers": Experiment(compare_dashboard, 5),
+            "viewers-crowd": _without_facts(measure_crowd),
+            "viewers-memory": _without_facts(measure_viewers_memory, 1),
         },
     ),
     Section(

@@ -1,0 +1,1 @@
+"""A thousand tenants with the embedded dashboard of the guide."""
