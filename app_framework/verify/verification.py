@@ -10,6 +10,7 @@ from random import Random
 from threading import Event
 from typing import TYPE_CHECKING, cast
 
+from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import EngineError, QueryTimeoutError
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
@@ -383,8 +384,8 @@ def verify(
     with ExitStack() as opened:
         try:
             raw = opened.enter_context(closing(RawRows.of(cube)))
-        except NotVerifiedError as reason:
+            subject = PrivateCopy(cube, seed) if isinstance(cube, Cube) else GatheredCube(cast("QueryCube", cube))
+        except (NotVerifiedError, StandInError) as reason:
             return Report(cube.name, seed, not_checked={cube.name: str(reason)})
-        subject = PrivateCopy(cube, seed) if isinstance(cube, Cube) else GatheredCube(cast("QueryCube", cube))
         opened.callback(subject.close)
         return Verification(subject, raw, seed, seconds, questions_max, stopping or Event()).run()

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Set
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.recent import RecentValues
+from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import VersionGoneError
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table as TableDefinition
@@ -37,6 +39,8 @@ if TYPE_CHECKING:
     from app_framework.distribution.writing.guard import WriteGuard
     from app_framework.olap.model.definition import MeasureDefinition
     from app_framework.olap.query import CubeQuery
+
+_logger = logging.getLogger(__name__)
 
 CACHED_BYTES = 256 << 20
 
@@ -68,6 +72,13 @@ class OwnNode:
     ) -> AsyncIterator[None]:
         """Accept writes to the tables of a query cube's own lookups, and notify its continuous queries of changes."""
         tables = tables & self.database.tables.keys()
+        for table in sorted(tables):
+            if engine := self.database.tables[table]._engine:
+                _logger.warning(
+                    "cube %r: a `lookup` reads table %r in engine %r, and the cube is not over that engine. Queries"
+                    " with it are refused. Copy the table instead.",
+                    *(registry.context.name, table, engine),
+                )
         await self.describe({*tables, *(name for cube in self.list_cubes() for name in cube._looked_up)})
 
         async def follow(listener: CommitListener) -> None:
@@ -128,6 +139,8 @@ class OwnNode:
             PartTooLargeError: the table has too many rows.
         """
         self.database.require_complete([table])
+        if self.database.tables[table]._engine:
+            raise StandInError(self.database.tables[table])
         last = self.database.changes(table).last
         described = (await self.describe([table]))[LOOKED_UP + table]
 

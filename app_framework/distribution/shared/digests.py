@@ -127,6 +127,8 @@ def _sum_changes(cursor: Cursor, table: TableSchema, changed: ChangedRows) -> _S
 
 def _sum_rows(cursor: Cursor, table: TableSchema, rows: str, columns: Iterable[str] = ()) -> _Sums:
     """Return the sums of rows. Nulls add nothing to a row, so a new column does not make nodes differ."""
+    if table._engine:  # no node has its rows
+        return _list_parts(table)
     join = Join((), table, "t")
     values = [
         f"if(t.{quote(name)} IS NULL, 0, hash({write_fast_hash(join, [name])}, {literal(name)}) >> 12)"

@@ -147,6 +147,8 @@ def _find_column(cube: CubeDefinition, level: str) -> str:
 
 def rows_of(database: Database, table: str, branch: str) -> Iterator[Row]:
     """Yield the rows of a table on a branch, or on master if the database does not have the branch."""
+    if database.tables[table]._engine:
+        return
     columns = database.tables[table].columns.values()
     zoned = {column.name for column in columns if column.type.family == "zoned"}
     # DuckDB needs another package to return times with time zone. Microseconds since 1970 need none.

@@ -8,6 +8,7 @@ import pytest
 
 from app_framework.database import Database, Table
 from app_framework.database.engine.stand_ins import StandInError
+from app_framework.distribution.shared.digests import TableDigests
 
 pytestmark = pytest.mark.promise
 
@@ -38,3 +39,8 @@ def test_a_query_of_a_stand_in_is_refused(database: Database, sql: str) -> None:
 @pytest.mark.parametrize("sql", ["SELECT 'rates' AS rates", "WITH rates AS (SELECT 1) FROM rates", "DESCRIBE rates"])
 def test_its_name_and_its_columns_can_be_used(database: Database, sql: str) -> None:
     assert len(database.query(sql)) == 1
+
+
+def test_nodes_compare_a_stand_in_without_reading_it(database: Database) -> None:
+    _, digests = database.submit_job(lambda cursor: TableDigests(database).read_master(cursor, ["Rates"])).result()
+    assert [*digests] == ["Rates"]

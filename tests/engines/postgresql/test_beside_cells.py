@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+import yaml
 
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database
+from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
 from app_framework.engines import conversation
 from app_framework.errors import UserError
+from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.olap import Manager, QueryError
+from app_framework.testing import ContextRunner
 from tests.engines import shop
 from tests.engines.one_table import asked
 from tests.engines.postgresql.databases import ForeignDatabase
+from tests.engines.sample import AUTO
 from tests.examples import sample
 
 pytestmark = pytest.mark.slow
@@ -80,6 +86,28 @@ def test_a_lookup_in_another_place_refuses_only_its_queries(
         assert asked(context) == [(120,)]
         with pytest.raises(QueryError, match="table 'rates', which is in engine 'w'"):
             asked(context, measures=["euros"])
+
+
+@pytest.mark.parametrize("is_of_part", [True, False])
+def test_a_whole_starts_with_a_lookup_in_an_engine(
+    database: ForeignDatabase, files: dict[str, Path], is_of_part: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    lookup = {"rate": {"lookup": "rates.rate", "by": {"currency": "currency"}}}
+    parts = {name: {"base": name, "measures": {name: {"count": "*"}}} for name in ("a", "b")}
+    cube: dict[str, Any] = {"dimensions": {"Currency": ["currency"]}, "parts": parts, "measures": {}}
+    (cube["parts"]["a"] if is_of_part else cube)["measures"] |= lookup
+    tables = {name: {"source": {"parquet": str(files["orders"])}} for name in parts}
+    settings = {
+        "engines": {"w": {"url": database.address}},
+        "database": {"tables": {**tables, "rates": {"source": {"engine": "w/rates"}}}},
+        "schemas": {"S": {"cubes": {"c": cube}}},
+    }
+    application = ContextRunner([*AUTO, DistributionAutoConfiguration, MessagingAutoConfiguration])
+    with application.yaml(yaml.safe_dump(settings)).run() as context:
+        assert "`lookup` reads table 'rates' in engine 'w'" in caplog.text
+        assert asked(context, measures=["a"]) == [(120,)]
+        with pytest.raises(UserError, match="table 'rates', which is in engine 'w'"):
+            asked(context, measures=["a", "rate"], levels=["currency"])
 
 
 def test_sql_of_the_application_cannot_read_a_stand_in(both: list[ApplicationContext]) -> None:
