@@ -10,7 +10,7 @@ from decimal import Decimal
 from math import isfinite
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.text.relative_period import span_of
+from app_framework._internal.text.relative_period import PeriodMembers, span_of
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure
@@ -76,12 +76,15 @@ class DayLevels:
     levels: tuple[Level, ...]  # one level of dates or times, or the first levels of a hierarchy
     unit: str
     parts: tuple[tuple[str, str], ...] = ()  # in a hierarchy, the part of each level and the unit decided so far
+    paths: tuple[tuple[object, ...], ...] = ()  # or else the members that a calendar has shown for one period
 
     @property
     def names(self) -> tuple[str, ...]:
         """The names under which a filter applies to these levels."""
         first = self.levels[0]
-        return (f"{first.dimension}.{first.hierarchy}", first.hierarchy) if self.parts else first.names[::-1]
+        if self.parts or self.paths:
+            return f"{first.dimension}.{first.hierarchy}", first.hierarchy
+        return first.names[::-1]
 
     def serves_better(self, finest: DayLevels, measures: Sequence[Measure]) -> bool:
         """Return whether a filter on these levels, instead of finer ones, gives a measure values and changes no other.
@@ -100,6 +103,8 @@ class DayLevels:
 
     def filter_days(self, first: date, last: date) -> Between | AtPath:
         """Return the filter that keeps the days from `first` to `last`, which are whole units."""
+        if self.paths:
+            return AtPath(self.paths)
         if self.parts:
             return AtPath(tuple(self._cover(first, last)))
         if self.levels[0].type.family == "date":
@@ -200,6 +205,15 @@ class DateLevels:
         )
         # A path ends as early as it can, so it is never finer than a level of dates with its unit.
         return max(exact, key=lambda levels: (_rank_unit(levels), bool(levels.parts)), default=finest)
+
+    def read_members(self, members: PeriodMembers, finest: DayLevels) -> DayLevels:
+        """Return the levels with the members that a calendar has shown for a period, or `finest` if it cuts one."""
+        name, paths = members
+        found = self.model.find_levels(name)
+        if not paths or not found:
+            return finest
+        levels = self.model.hierarchy_of(found[0]).levels[: max(map(len, paths))]
+        return DayLevels(levels, finest.unit, paths=paths)
 
     def list_coarser(self, finest: DayLevels) -> Iterator[DayLevels]:
         """Yield the levels that say in which week, month, quarter or year the date of some levels is.

@@ -12,7 +12,7 @@ from functools import cached_property
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, TIME, Calendar
+from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, SIDE, TIME, Calendar
 
 DAYS_MAX = 40_000
 """The most days of a calendar that is cached, about 110 years. Each statement computes a longer one itself."""
@@ -61,6 +61,8 @@ def can_keep(calendar: Calendar) -> bool:
 def list_columns(calendar: Calendar, valued: Iterable[str]) -> dict[str, str]:
     """Return the SQL types of the columns of a cached calendar, by the SQL of their names."""
     types = {NUMBER: "BIGINT", TIME: "DATE", HAS_FACTS: "BOOLEAN", COUNTS: "BOOLEAN"}
+    if calendar.is_extended:
+        types[SIDE] = "INTEGER"
     for level in calendar.levels:
         types[calendar.column(level)] = level.type.sql
         if level.order.key and level.order.type is not None:

@@ -19,7 +19,7 @@ from app_framework.olap.calendars.checks import write_is_period
 from app_framework.olap.calendars.day_parts import DAY_PARTS
 from app_framework.olap.calendars.placeholders import write_is_placeholder
 from app_framework.olap.calendars.table import write_first_day
-from app_framework.olap.model.calendar import CALENDAR, DAY
+from app_framework.olap.model.calendar import CALENDAR, DAY, Period
 from app_framework.olap.model.dimension import Join, JoinTree, Level
 from app_framework.olap.model.time_levels import order_in_time
 
@@ -201,6 +201,25 @@ class Survey:
         months = max([*steps, *(high - low + 1 for low, high in found)])
         is_even = {*steps[1:]} == {months} or (not steps[1:] and months == 12)
         return months if is_even and all(earlier[1] < later[0] for earlier, later in pairwise(found)) else 0
+
+    def measure_periods(self, path: Sequence[Level]) -> Period | None:
+        """Return the length of the members of a computed path; None unless all have the same months or whole weeks."""
+        members = ", ".join(map(self._read, path))
+        periods = f"SELECT min({DAY}) AS low, count(*) AS days FROM {self._write_rows(path)} GROUP BY {members}"
+        # The first and the last period may be cut.
+        steps = f"SELECT *, lead(low) OVER own AS next FROM ({periods}) WINDOW own AS (ORDER BY low)"
+        months = "date_diff('month', low, next)"
+        found = self._ask(
+            f"SELECT min({months}), bool_and(low + to_months({months}) = next) AND count(DISTINCT {months}) = 1,"
+            " min(days), count(DISTINCT days) = 1, bool_and(low + CAST(days AS INTEGER) = next)"
+            f" FROM ({steps} QUALIFY lag(low) OVER own IS NOT NULL) WHERE next IS NOT NULL"
+        )
+        if not found or not found[-1]:  # members that come again are no periods
+            return None
+        month_count, has_months, day_count, has_days, _ = found
+        if has_months:
+            return Period.parse(f"P{month_count}M")
+        return Period.parse(f"P{day_count}D") if has_days and not day_count % 7 else None
 
     def _read(self, level: Level) -> str:
         return f"TRY({level.of_day or level.sql})"  # an error would end the transaction of the query

@@ -201,12 +201,15 @@ class CalendarReader:
 
 
 def compute_days(
-    cursor: Cursor, rows: QueryPlan, source: CalendarSource, write_facts: Callable[[Bind], str]
+    cursor: Cursor, rows: QueryPlan, source: CalendarSource, write_facts: Callable[[Bind], str], others: str = ""
 ) -> DayTable | None:
-    """Return the calendar of the members that a plan groups by, None if it has too many days to be cached."""
+    """Return the calendar of the members that a plan groups by, None if it has too many days to be cached.
+
+    `others` is the query for the members of `CalendarSource.others`.
+    """
     where = ConditionWriter(BaseRows(rows.tree))
     names = tuple(measure.name for measure in rows.aggregates)
-    found = cursor.rows(_write_days(rows, source, write_facts(where.bind), where), where.parameters)
+    found = cursor.rows(_write_days(rows, source, write_facts(where.bind), others, where), where.parameters)
     if len(found) > DAYS_MAX:
         return None
     columns = enumerate(list_columns(source.calendar, names))
@@ -259,7 +262,7 @@ def _plan_groups(
     )
 
 
-def _write_days(rows: QueryPlan, source: CalendarSource, facts: str, where: ConditionWriter) -> str:
+def _write_days(rows: QueryPlan, source: CalendarSource, facts: str, others: str, where: ConditionWriter) -> str:
     """Write the query for the columns of a calendar as texts, given the plan and the query of its facts' members."""
     calendar = source.calendar
     values = [*map(valued_column, range(len(rows.aggregates)))]
@@ -269,7 +272,11 @@ def _write_days(rows: QueryPlan, source: CalendarSource, facts: str, where: Cond
         tables.append(f"{_LISTED} AS ({members})")
         listed = _LISTED, read_columns(source.listed)
     days = write_calendar(
-        calendar, (_FACTS, read_columns(Cuboid(rows.keys))), listed, where.over(CalendarRows(calendar, {})).write
+        calendar,
+        (_FACTS, read_columns(Cuboid(rows.keys))),
+        listed,
+        where.over(CalendarRows(calendar, {})).write,
+        others=(f"({others})", read_columns(source.others)) if source.others else None,
     )
     same = [f"f.{quote(key.name)} IS NOT DISTINCT FROM d.{calendar.column(key.level)}" for key in rows.keys]
     flags = {column: f"d.{HAS_FACTS} AND f.{column} IS TRUE" for column in values}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from app_framework.olap.model.calendar import ABOVE, PARTS, TIMES
+from app_framework.olap.model.calendar import ABOVE, PARTS, TIMES, Period
 from app_framework.olap.model.dimension import NATURAL, Condition, Level, LevelOrder, keep_filters, place_of, read_by
 
 
@@ -95,6 +95,23 @@ def find_named_months(levels: Sequence[Level]) -> Mapping[str, Level]:
 def determines_time(path: Sequence[Level]) -> bool:
     """Return whether the time of a member of a path can be computed from the member itself."""
     return path[-1].type.family in TIMES or path[-1] in find_civil_parts(path)[-1:]
+
+
+def find_length(level: Level) -> Period | None:
+    """Return the length of each member of a level without a level of the date below it; None if it is unknown."""
+    if level.period.months:
+        return Period(f"P{level.period.months}M", level.period.months, 0, 0)
+    return level._length if level.day is None else None
+
+
+def count_members(level: Level, period: Period) -> int:
+    """Return the number of such members in a period, 0 unless that is a whole number."""
+    length = find_length(level)
+    if length is None or period.seconds:
+        return 0
+    if length.months:
+        return 0 if period.days or period.months % length.months else period.months // length.months
+    return 0 if period.months or period.days % length.days else period.days // length.days
 
 
 def list_from_day(path: Sequence[Level]) -> Sequence[Level]:

@@ -140,7 +140,9 @@ def test_a_year_to_date_reads_the_rows_once_by_month() -> None:
 
 def test_a_calendar_is_computed_once_for_each_version(monkeypatch: pytest.MonkeyPatch) -> None:
     written, write = list[object](), calendar_cache.write_calendar
-    monkeypatch.setattr(calendar_cache, "write_calendar", lambda *given: written.append(given) or write(*given))
+    monkeypatch.setattr(
+        calendar_cache, "write_calendar", lambda *given, **more: written.append(given) or write(*given, **more)
+    )
     with open_sales("parts") as sales:
         for where in ({}, {"shop": "N"}, {"year": 2024}):
             before = sales.cube.query_sync(CubeQuery(**YEAR_TO_DATE, where=where))

@@ -1,0 +1,186 @@
+"""A cell of a whole has the value that the part of its measure gives under a filter on that one cell."""
+
+import random
+from datetime import date, timedelta
+
+import pytest
+
+from app_framework.olap import CubeQuery, Manager, QueryError
+from tests.distribution.model.generated_budgets import (
+    DAYS,
+    MEASURES,
+    THREE_PERIODS,
+    WHOLES,
+    draw_query,
+    list_measures,
+    prepare,
+    read_cells,
+)
+from tests.examples import sample
+
+pytestmark = pytest.mark.slow
+QUERIES = 20
+AMONG_SHOWN_CELLS = ("shift", "counted window")
+"""The kinds that are null in a cell without rows of their own, and read the cells that a query shows."""
+BY_NAME = {whole.name: whole for whole in WHOLES}
+GAP = {"gap": {"formula": "coalesce(sold, 0) - coalesce(target, 0)"}}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with prepare(tmp_path_factory.mktemp("budgets")).run() as context:
+        yield context
+
+
+def read_one_cell(node, cube, query, cell):
+    members = {level: member for level, member in zip(query["levels"], cell, strict=False) if member is not None}
+    where = query["where"] | members
+    return read_cells(node, cube, ["x"], group=query["group"], define=query["define"], where=where)[()][0]
+
+
+def compare_with_part(node, chance):
+    whole = chance.choice(WHOLES)
+    table = chance.choice(["sales", "sales", "calls", "budget", "budget"])
+    level = chance.choice(whole.list_levels(table)[1:])
+    kinds = list_measures(chance.choice([MEASURES[table][0], *MEASURES[table]]), level, whole.period)
+    kind = chance.choice([*kinds])
+    query = draw_query(chance, whole) | {"define": kinds[kind]}
+    others = [names[0] for other, names in MEASURES.items() if other != table]
+    beside = chance.choice([others[:1], others[1:], others])
+    own_query = query
+    if table == "budget" and "date" in query["levels"]:  # only the totals of the days have a budget
+        query = query | {"totals": "all", "all_members": []}
+        own_query = query | {"levels": query["levels"][:2]}
+    case = whole, kind, beside, query
+
+    in_part = read_cells(node, whole.part(table), ["x"], **own_query)
+    in_whole = read_cells(node, whole.name, ["x", *beside], **query)
+    size = len(own_query["levels"])
+    values = {cell[:size]: found[0] for cell, found in in_whole.items() if not any(cell[size:])}
+    for cell, (value,) in in_part.items():
+        assert values.get(cell) == value or (cell not in values and not value), (cell, case)
+
+    added = [cell for cell in values if cell not in in_part]
+    if kind in AMONG_SHOWN_CELLS:
+        assert not any(values[cell] for cell in added if all(cell[:2]) and level in query["levels"] and cell[-1]), case
+        return
+    if level != "date":  # days keep their members, so a filter on one is another question
+        added = [cell for cell in added if not isinstance(cell[-1], date)]
+    for cell in {*added[:1], *added[-1:], *chance.sample(added, min(2, len(added)))}:
+        assert values[cell] == read_one_cell(node, whole.part(table), own_query, cell), (cell, case)
+
+
+@pytest.mark.parametrize("seed", sample(8, range(1, 61)))
+def test_a_cell_of_the_whole_has_the_value_of_its_part(node, seed):
+    for number in range(QUERIES):
+        compare_with_part(node, random.Random(f"{seed} {number}"))
+
+
+@pytest.mark.parametrize("whole", WHOLES, ids=lambda whole: f"{whole.calendar} by {whole.period}")
+@pytest.mark.parametrize("seed", sample(1, range(1, 7)))
+def test_a_window_over_a_difference_of_two_parts_is_the_difference_of_their_windows(node, whole, seed):
+    chance = random.Random(f"{seed} {whole.name}")
+    periods = list(dict.fromkeys(map(whole.find_members, DAYS)))
+    for options in ({"window": THREE_PERIODS[whole.period]}, chance.choice([{}, {"partition": "year"}])):
+        window = options | {"level": whole.period}
+        query = draw_query(chance, whole) | {"all_members": []}
+        define = GAP | {"x": window | {"cumulative": "gap"}}
+        found = read_cells(node, whole.name, ["x"], **query, define=define)
+
+        # A longer cell is read at its last period with rows in either part, in whichever shop.
+        on_time = {name: body for name, body in query["where"].items() if name != "shop"}
+        with_rows = read_cells(
+            node, whole.name, ["gap"], ["year", whole.period], query["group"], define=GAP, where=on_time
+        )
+        cells = [cell for cell in found if not isinstance(cell[-1], date)]
+        for cell in {*cells[-2:], *chance.sample(cells, min(2, len(cells)))}:
+            members = {level: member for level, member in zip(query["levels"], cell, strict=True) if member}
+            inside = [
+                one for one in with_rows if (members.get("year", one[0]), members.get(whole.period, one[1])) == one
+            ]
+            year, member = max(inside, key=periods.index)
+            where = query["where"] | members | {"year": year, whole.period: member}
+            sold, target = (
+                read_one_cell(
+                    node, whole.part(table), query | {"where": where, "define": {"x": window | {"cumulative": of}}}, ()
+                )
+                for table, of in (("sales", "sold"), ("budget", "target"))
+            )
+            assert found[cell][0] == (sold or 0) - (target or 0), (cell, window, query)
+
+
+@pytest.mark.parametrize("whole", WHOLES, ids=lambda whole: f"{whole.calendar} by {whole.period}")
+def test_windows_and_shifts_of_a_budget_count_the_periods_without_rows(node, whole):
+    periods = list(dict.fromkeys(map(whole.find_members, DAYS)))
+    kinds = list_measures("target", whole.period, whole.period)
+    define = {"x": kinds["window"]["x"], "y": kinds["period before"]["x"], "z": kinds["running total"]["x"]}
+    for cube, beside in ((whole.part("budget"), []), (whole.name, ["sold"])):
+        cells = read_cells(node, cube, ["target", "x", "y", "z", *beside], ["year", whole.period], define=define)
+        targets = [cells.get(period, (None,))[0] for period in periods]
+        for cell, (_, window, before, so_far, *_) in cells.items():
+            place = periods.index(cell)
+            assert window == (sum(filter(None, targets[place - 2 : place + 1])) or None), cell
+            assert before == targets[place - 1], cell
+            assert so_far == (sum(filter(None, targets[: place + 1])) or None), cell
+
+
+@pytest.mark.parametrize("name", ["d", "f", "g"])
+@pytest.mark.parametrize(
+    ("words", "first", "last"),
+    [
+        ("this year as of 2025-02-10", date(2025, 1, 1), date(2025, 12, 31)),
+        ("last quarter as of 2025-02-10", date(2024, 10, 1), date(2024, 12, 31)),
+        ("year to date as of 2025-01-31", date(2025, 1, 1), date(2025, 1, 31)),
+        ("this fiscal year as of 2025-02-10", date(2024, 7, 1), date(2025, 6, 30)),
+    ],
+)
+def test_a_relative_period_of_whole_members_filters_by_them(node, name, words, first, last):
+    whole = BY_NAME[name]
+    if "fiscal" in words and not whole.is_fiscal:
+        words = f"{first} to {last}"
+    paths = {whole.find_members(first + timedelta(number)) for number in range((last - first).days + 1)}
+    expected = read_cells(node, name, ["sold", "target"], where={"Time": {"path": [*paths]}})
+    period = {"date": {"relative": words}}
+    assert None not in expected[()]
+    assert read_cells(node, name, ["sold", "target"], where=period) == expected
+    filtered = {"x": {"filter": "sold", "where": period}, "y": {"filter": "target", "where": period}}
+    assert read_cells(node, name, ["x", "y"], define=filtered) == expected
+
+
+@pytest.mark.parametrize("name", ["a", "g"])
+def test_in_the_middle_of_a_month_there_is_no_budget_and_a_hint_names_both_exact_queries(node, name):
+    query = CubeQuery(["sold", "target"], where={"date": {"relative": "year to date as of 2025-02-10"}})
+    cells = node[Manager].cubes[name].query_sync(query)
+    assert cells.rows[0][0] > 0
+    assert cells.rows[0][1] is None
+    assert "`as of` the last day of the 'month' before" in cells.hints[0]
+    assert "running total along 'month'" in cells.hints[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "definition"),
+    [
+        ("f", {"siblings": "target", "hierarchy": "Time", "aggregate": "sum", "window": "P3M"}),
+        ("f", {"cumulative": "target", "level": "month", "window": "P45D"}),
+        ("h", {"date_shift": "target", "level": "quarter", "by": "P1M"}),
+        ("c", {"cumulative": "target", "level": "week", "window": "P1M"}),
+    ],
+)
+def test_the_whole_refuses_what_the_part_refuses(node, name, definition):
+    whole = BY_NAME[name]
+    for cube in (whole.part("budget"), name):
+        with pytest.raises(QueryError):
+            read_cells(node, cube, ["x"], ["year", whole.period], define={"x": definition})
+
+
+@pytest.mark.parametrize("name", ["a", "c", "d", "f", "h"])
+def test_siblings_in_a_window_are_the_periods_that_begin_within_it(node, name):
+    whole = BY_NAME[name]
+    window = THREE_PERIODS[whole.period]
+    define = {
+        "x": {"siblings": "sold", "hierarchy": "Time", "aggregate": "sum", "window": window},
+        "y": {"cumulative": "sold", "level": whole.period, "window": window},
+    }
+    for cube, beside in ((whole.part("sales"), []), (name, ["target"])):
+        cells = read_cells(node, cube, ["x", "y", "sold", *beside], ["year", whole.period], define=define, totals="all")
+        assert all(x == (y if cell[1] else sold) for cell, (x, y, sold, *_) in cells.items())
