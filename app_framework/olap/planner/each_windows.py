@@ -2,6 +2,8 @@
 
 The cells of such a measure cannot be added: an account with events on three days is in three of them. So the window
 moves inside the `per` that `each` stands for. It runs over the rows of each account, and then adds up the accounts.
+
+A window without a start needs no cell for each account and day. It adds each account once, on its first day.
 """
 
 from __future__ import annotations
@@ -11,9 +13,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import NoReturn
 
+from app_framework.database.model.datatype import BIGINT, DOUBLE
 from app_framework.database.model.quoting import quote
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.additivity import Additivity
+from app_framework.olap.model.aggregation import AGGREGATIONS, COUNT, SUM
 from app_framework.olap.model.calculation import Cumulative, Filtered, Per
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure, built_on
 from app_framework.olap.model.dimension import Condition
@@ -22,6 +26,8 @@ from app_framework.olap.model.time_levels import is_along
 
 _QUOTED = re.compile(r"""'(?:[^']|'')*'|"(?:[^"]|"")*"|(?<![\w.])[^\W\d]\w*(?![\w(])""")
 """The texts and the names in the SQL of a formula."""
+_COMBINED_BY = {SUM.name: SUM.name, COUNT.name: SUM.name, "min": "min", "max": "max"}
+"""The aggregations whose values for the new rows of each day can be combined, each with the one that does it."""
 
 
 def move_windows_inside(names: Iterable[str], known: Mapping[str, Measure]) -> Mapping[str, Measure]:
@@ -109,10 +115,37 @@ class _WindowMover:
         if isinstance(step, Per) and not _adds_up(measure.name, self._walk, self._known):
             if any(is_along(level, self._walk.level) for level in step.levels):
                 _refuse(self._measure, f"{measure.name!r} has no value over several members of its own hierarchy.")
+            if self._walk.window == (None, 0) and (total := self._combine_first_days(measure, step, conditions)):
+                return total
             return self._add_step(measure, "per", replace(step, of=self.move(step.of, conditions).name))
         if conditions:
             measure = self._add_step(measure, "filter", Filtered(measure.name, conditions))
         window = replace(self._walk, of=measure.name, merged=step is None, is_over_cells=step is not None)
+        return self._add_step(measure, "cumulative", window)
+
+    def _combine_first_days(self, measure: Measure, per: Per, conditions: tuple[Condition, ...]) -> Measure | None:
+        """Return a running total from the first day of each joined row, None if its aggregation needs them all."""
+        if per.aggregation.name in _COMBINED_BY:
+            return self._add_first_days(measure, per, conditions)
+        sum_type = SUM.result(self._known[per.of].type)
+        if per.aggregation.name != "avg" or measure.type != DOUBLE or sum_type is None:
+            return None
+        total = self._add_first_days(replace(measure, type=sum_type), replace(per, aggregation=SUM), conditions)
+        count = self._add_first_days(replace(measure, type=BIGINT), replace(per, aggregation=COUNT), conditions)
+        sql = f"CAST({quote(total.name)} AS DOUBLE) / nullif({quote(count.name)}, 0)"
+        uses = total.name, count.name
+        return self._add(FormulaMeasure("", "formula", measure.text, DOUBLE, "derived", sql=sql, uses=uses))
+
+    def _add_first_days(self, measure: Measure, per: Per, conditions: tuple[Condition, ...]) -> Measure:
+        """Return the running total of the joined rows that are new in each cell."""
+        value = self._known[per.of]
+        if conditions:
+            value = self._add_step(value, "filter", Filtered(value.name, conditions))
+        first_in = replace(self._walk, of=value.name)
+        kind = COUNT.name if per.aggregation.name == COUNT.name else "per"  # a count of nothing is 0
+        new = self._add_step(measure, kind, replace(per, of=value.name, first_in=first_in))
+        aggregation = AGGREGATIONS[_COMBINED_BY[per.aggregation.name]]
+        window = replace(self._walk, of=new.name, aggregation=aggregation, is_over_cells=True, valued_by=value.name)
         return self._add_step(measure, "cumulative", window)
 
     def _add_step(self, of: Measure, kind: str, calculation: Per | Filtered | Cumulative) -> Measure:

@@ -45,7 +45,8 @@ def _name_rows(plan: CalculationPlan, cuboid: Cuboid) -> object:
 
 def _has_all_rows(cuboid: Cuboid) -> bool:
     """Return whether the cells of a cuboid are those of all rows that pass its conditions."""
-    return not (cuboid.members or cuboid.applications or (cuboid.ends is not None and cuboid.ends[1].alone))
+    has_only_ends = cuboid.ends is not None and cuboid.ends[1].alone
+    return not (cuboid.members or cuboid.applications or cuboid.first_in or has_only_ends)
 
 
 def write_listed(cuboid: Cuboid, groupings: Iterable[int], finer: Cuboid, cells: str) -> str:
