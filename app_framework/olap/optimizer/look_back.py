@@ -17,8 +17,8 @@ from app_framework.olap.optimizer.date_ranges import (
     find_year_span,
     has_plain_midnight,
 )
+from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.plan import QueryPlan
-from app_framework.olap.planner.requirements import CalculationPlan
 
 
 def find_look_back(plan: QueryPlan) -> DateRanges | None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from app_framework.database.model.quoting import quote
+from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cells import sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid
-from app_framework.olap.planner.requirements import CalculationPlan
 
 
 def find_finer(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
@@ -24,16 +24,18 @@ def find_finer(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
         is_finer = other in computed and _has_all_rows(other) and levels <= {key.level for key in other.keys}
         if is_finer and _name_rows(plan, other) == _name_rows(plan, cuboid):
             # Cells that are listed from single days wait for these and for a calendar, which is made from cells apart.
-            twin = _find_moved_source(plan, other)
-            if twin is None or (cuboid.apart <= twin.apart and plan.needs(plan.rows_of(twin)).aggregates):
+            moved = _find_moved_source(plan, other)
+            if moved is None or (
+                cuboid.apart <= moved.apart and plan.needs(plan.time.find_merged_rows(moved)).aggregates
+            ):
                 return other
     return None
 
 
 def _find_moved_source(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
     """Return the moved cuboid from whose single days the cells of a cuboid are listed, also by way of finer ones."""
-    if (twin := plan.find_moved_twin(cuboid)) is not None:
-        return twin
+    if (moved := plan.find_shared_day_cells(cuboid)) is not None:
+        return moved
     finer = find_finer(plan, cuboid)
     return None if finer is None else _find_moved_source(plan, finer)
 

@@ -5,7 +5,7 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.planner.cuboids import Cuboid
-from app_framework.olap.planner.requirements import _list_filterable
+from app_framework.olap.planner.derivations.shifted_cells import _list_filterable
 
 pytestmark = pytest.mark.promise
 TABLES = [

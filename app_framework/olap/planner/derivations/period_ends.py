@@ -1,0 +1,154 @@
+"""Measures that are read at the last member of a cell: running totals, balances and the latest row. It is pure."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from app_framework.olap.model.aggregation import SUM
+from app_framework.olap.model.calculation import (
+    AtEnd,
+    Closing,
+    Cumulative,
+    DateShift,
+    Earlier,
+    Filtered,
+    LastMember,
+    Lookup,
+    Per,
+    Signed,
+)
+from app_framework.olap.model.calendar import TIMES
+from app_framework.olap.model.cube_model import CalculatedMeasure, applications_of, uses_of
+from app_framework.olap.model.dimension import Level, place_of, read_by
+from app_framework.olap.model.time_levels import decides, holds_along, is_above, is_in_calendar
+from app_framework.olap.planner.cuboids import ROWS, lifted_hierarchies, target
+from app_framework.olap.planner.derivations.cells_without_rows import mask_window
+from app_framework.olap.planner.derivations.demand import Demand, Derivation, LastMembers, Read
+from app_framework.olap.planner.derivations.ignored_filters import find_left_filters
+from app_framework.olap.planner.derivations.own_calendars import OwnLevels, mask_foreign_cells
+from app_framework.olap.planner.running_totals import is_running_total
+
+
+def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
+    """Read a window at the last member of each cell. Return None if each cell is that member."""
+    cuboid = demand.cuboid
+    moves = cuboid.moves_along(walk.level)
+    lacks_partition = walk.level.type.family in TIMES and cuboid.plus(walk.coarser) != cuboid
+    shown: frozenset[int] = frozenset()  # the groupings whose cells are their own last member
+    if not moves and not lacks_partition:
+        shown = frozenset(grouping for grouping in demand.groupings if cuboid.path(walk.level, grouping))
+    if shown == demand.groupings:
+        return None
+    last = _define_last_member(demand, walk)
+    demand, base, reach = mask_window(demand, walk, last.path)
+    last = _fit_last_member(demand, replace(last, base=walk.valued_by or base, reach=reach))
+    end = AtEnd(f"#each {demand.name}", demand.name, last)
+    if not moves and not cuboid.windows:  # each cell gets its last day anyway, whoever has rows on it
+        end = replace(end, applications=last.applications)
+    # Otherwise, the measure leaves the filters behind itself, in a further view.
+    if moves or (is_running_total(walk, demand.known) and not cuboid.windows):
+        end = _leave_filters(demand, walk, end)
+    return _read_at_end(demand, end, shown)
+
+
+def read_balance(demand: Demand, closing: Closing) -> Derivation:
+    """Read a closing or opening balance at the last member with a value."""
+    steps = demand.list_calculations(closing.of)
+    last = replace(
+        _define_last_member(demand, closing),
+        carried=True,
+        before=closing.before,
+        alone=all(isinstance(step, Filtered | Signed) for step in steps),
+        own=closing.own,
+        empty=_reads_other_days(demand, closing.of),
+    )
+    last = _fit_last_member(demand, last)
+    demand, read = mask_foreign_cells(demand, closing.of)
+    end = _leave_filters(demand, closing, AtEnd(f"#each {demand.name}", read, last))
+    if not closing.merged:
+        return _read_at_end(demand, end, frozenset())
+    accounts = replace(demand.cuboid, ends=None, reached=None).plus(last.own)
+    merged = Earlier("", read, replace(end, of="", read=""))
+    rows = Read(demand.view.of(merged), read, demand.groupings)
+    return demand.compute_as(merged, LastMembers(accounts, last, is_joined=False), rows)
+
+
+def close_per_member(demand: Demand, closing: Closing) -> Demand:
+    """Return the demand for a balance, as a sum over members if each of them has its own last day."""
+    if not closing.per:
+        return demand
+    of_member = replace(closing, per=(), own=closing.per)
+    if closing.merged:
+        return demand.with_calculation(of_member)
+    inner = demand.copy_measure(f"#own {demand.name}", of_member)
+    return demand.with_derived(inner).with_calculation(Per(inner.name, closing.per, SUM))
+
+
+def read_latest_row(demand: Demand, lookup: Lookup) -> Derivation | None:
+    """Read a lookup of the latest row on the last day with rows in the cube. Return None if all cells show the date."""
+    if not lookup.latest:
+        return None
+    cuboid = demand.cuboid
+    level = next(level for level, column in lookup.by if column.name == lookup.latest)
+    shown = frozenset(one for one in demand.groupings if cuboid.path(level, one) and not cuboid.list_displaced([level]))
+    if shown == demand.groupings or level.type.family not in TIMES:
+        return None
+    demand = demand.with_derived(ROWS)
+    last = _fit_last_member(demand, LastMember((level,), ROWS.name, empty=True))
+    return _read_at_end(demand, AtEnd(f"#each {demand.name}", demand.name, last), shown)
+
+
+def _read_at_end(demand: Demand, end: AtEnd, shown: frozenset[int]) -> Derivation:
+    """Read a measure at the last member of each cell, except in the groupings that show this member themselves."""
+    in_cell = []
+    if shown:
+        demand = demand.with_derived(demand.copy_measure(end.of))
+        in_cell.append(Read(demand.view, end.of, shown))
+    finer = {target(end, demand.cuboid, grouping) for grouping in demand.groupings - shown}
+    at_end = Read(demand.view.of(end), end.read, finer)
+    return demand.compute_as(end, LastMembers(demand.cuboid, end.last), *in_cell, at_end)
+
+
+def _leave_filters(demand: Demand, walk: Cumulative | Closing, end: AtEnd) -> AtEnd:
+    """Return the way to the last member without the filters that a measure looks past."""
+    path = demand.cuboid.plus(end.last.path).path(walk.level)
+    without, instead = find_left_filters(demand, walk, path, demand.cuboid.moves_along(walk.level))
+    return replace(end, without=without, instead=instead)
+
+
+def _define_last_member(demand: Demand, walk: Cumulative | Closing) -> LastMember:
+    path = (*_list_coarser(demand, walk), walk.level)
+    return LastMember(path, walk.of, empty=True, applications=demand.find_own_applications(demand.name))
+
+
+def _list_coarser(demand: Demand, walk: Cumulative | Closing) -> list[Level]:
+    """Return the levels above the last member. A year to date inside the measure needs its year also in totals."""
+    levels = {*walk.coarser}
+    for step in demand.list_calculations(walk.of):
+        if isinstance(step, Cumulative):
+            levels |= {level for level in step.coarser if is_above(level, walk.level)}
+    return sorted(levels, key=lambda level: level.ordinal)
+
+
+def _reads_other_days(demand: Demand, name: str) -> bool:
+    """Return whether a measure, or one in its formula, reads other days, so that it needs no rows in a cell."""
+    measure = demand.known[name]
+    if isinstance(measure, CalculatedMeasure) and not isinstance(measure.calculation, Filtered):
+        return isinstance(measure.calculation, Cumulative | Closing | DateShift)
+    return any(_reads_other_days(demand, used) for used in uses_of(measure))
+
+
+def _fit_last_member(demand: Demand, last: LastMember) -> LastMember:
+    """Return a last member with what else decides which one it is in a view."""
+    context = tuple(condition for condition in demand.view.context if holds_along(condition, last.level))
+    chosen = lifted_hierarchies([last.base], demand.known)
+    key_levels = [key.level for key in demand.cuboid.keys]
+    slicing = [level for level in key_levels if level.slicing and place_of(level) not in chosen]
+    accounts = (*last.own, *(level for level in slicing if not is_in_calendar(level, last.level)))
+    if last.carried:  # the balance of weekends is that of the last weekend
+        own_levels = OwnLevels.of(applications_of(last.base, demand.known), demand.known)
+        accounts += tuple(level for level in key_levels if level.is_kept and not own_levels.lacks(level))
+        context += tuple(filter_ for filter_ in demand.filters if all(level.is_kept for level in read_by(filter_)))
+    calendar = demand.time.find_calendar(demand.cuboid.of(last.applications), last.path).calendar
+    decided = frozenset(level for level in (*calendar.levels, *key_levels) if decides(last.path, level))
+    return replace(last, context=context, own=tuple(dict.fromkeys(accounts)), decided=decided)
