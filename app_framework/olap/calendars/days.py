@@ -12,7 +12,7 @@ from functools import cached_property
 
 from app_framework._internal.recent import RecentValues
 from app_framework.database.model.quoting import quote
-from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, SIDE, TIME, Calendar
+from app_framework.olap.calendars.layout import COUNTS, HAS_FACTS, NUMBER, SIDE, TIME, Calendar, Grain
 
 DAYS_MAX = 40_000
 """The most days of a calendar that is cached, about 110 years. Each statement computes a longer one itself."""
@@ -55,7 +55,7 @@ def can_keep(calendar: Calendar) -> bool:
     kinds = [level.type for level in calendar.levels]
     keys = [level.order.type for level in calendar.levels if level.order.key]
     is_plain = all(kind is not None and kind.family in _AS_TEXT for kind in (*kinds, *keys))
-    return is_plain and calendar.is_exact and not calendar.clock[-1].timed
+    return is_plain and calendar.grain is Grain.DAYS
 
 
 def list_columns(calendar: Calendar, valued: Iterable[str]) -> dict[str, str]:

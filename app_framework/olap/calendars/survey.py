@@ -17,8 +17,8 @@ from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_is_period
 from app_framework.olap.calendars.day_parts import DAY_PARTS
+from app_framework.olap.calendars.layout import write_first_day
 from app_framework.olap.calendars.placeholders import write_is_placeholder
-from app_framework.olap.calendars.table import write_first_day
 from app_framework.olap.model.calendar import CALENDAR, DAY, Period
 from app_framework.olap.model.dimension import Join, JoinTree, Level
 from app_framework.olap.model.time_levels import order_in_time

@@ -21,8 +21,9 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.calendars.day_sets import READ, write_pairs, write_reach
 from app_framework.olap.calendars.days import DAYS_MAX, TRUE, Bind, DayTable, can_keep, list_columns, valued_column
+from app_framework.olap.calendars.layout import COUNTS, HAS_FACTS, NUMBER, UNDATED
 from app_framework.olap.calendars.spans import DaySpans, Pairs, find_spans
-from app_framework.olap.calendars.table import COUNTS, HAS_FACTS, NUMBER, UNDATED, write_calendar
+from app_framework.olap.calendars.table import write_calendar
 from app_framework.olap.execution.dated_members import Choose, DatedMembers, MemberReader
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.cube_model import AggregateMeasure
