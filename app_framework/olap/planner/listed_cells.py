@@ -26,7 +26,7 @@ def find_finer(plan: CalculationPlan, cuboid: Cuboid) -> Cuboid | None:
             # Cells that are listed from single days wait for these and for a calendar, which is made from cells apart.
             moved = _find_moved_source(plan, other)
             if moved is None or (
-                cuboid.apart <= moved.apart and plan.needs(plan.time.find_merged_rows(moved)).aggregates
+                cuboid.depth <= moved.depth and plan.needs(plan.time.find_merged_rows(moved)).aggregates
             ):
                 return other
     return None

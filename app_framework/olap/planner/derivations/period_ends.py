@@ -40,8 +40,8 @@ def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
     if shown == demand.groupings:
         return None
     last = _define_last_member(demand, walk)
-    demand, base, reach = mask_window(demand, walk, last.path)
-    last = _fit_last_member(demand, replace(last, base=walk.valued_by or base, reach=reach))
+    demand, base, look_back = mask_window(demand, walk, last.path)
+    last = _fit_last_member(demand, replace(last, base=walk.valued_by or base, look_back=look_back))
     end = AtEnd(f"#each {demand.name}", demand.name, last)
     if not moves and not cuboid.windows:  # each cell gets its last day anyway, whoever has rows on it
         end = replace(end, applications=last.applications)
