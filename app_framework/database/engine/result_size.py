@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 Piece = TypeVar("Piece", bytes, str)
 
+FETCHED_AT_ONCE = 4_096
+"""The number of rows that are converted to Python values at a time, which takes about five milliseconds."""
 ROWS_AT_ONCE = 128
 """The number of rows that are taken from the engine between two checks. Each may have a hundred kilobytes."""
 PIECE_BYTES = 8_000_000
