@@ -68,6 +68,7 @@ WHOLE_RESULTS = {
 }
 """Settings whose other values, in the user's profile, would silently change results. So would overflow modes."""
 OLDEST_VERSION = "25.8"
+TESTED_VERSIONS = f"{OLDEST_VERSION}, 26.3 and 26.9"
 SILENCE_S = 60
 """The seconds after which a server that sends nothing is away. It reports the progress of a query more often."""
 PING_S = 5
@@ -196,6 +197,8 @@ class ClickHouse(CellEngine):
                 raise EngineError(f"engine {name!r}", reason, "value") from error
             if isinstance(error, OperationalError | OSError) and code is None:
                 raise EngineAwayError(name, reason) from error
+            if self._client is not None and (advice := _describe_old_version(self._client.server_version)):
+                reason = f"{reason.rstrip('.')}. {advice}"
             raise EngineFailedError(name, reason) from error
 
     def _connected(self) -> Any:
@@ -214,12 +217,29 @@ class ClickHouse(CellEngine):
                 known = client.server_settings
                 if "session_timezone" not in known:
                     client.close()
-                    text = f"ClickHouse {client.server_version} is too old. Use version {OLDEST_VERSION} or later"
+                    text = _describe_old_version(client.server_version) or "it lacks the setting `session_timezone`"
                     raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
                 self._fixed = {**LIKE_DUCKDB, **{name: value for name, value in WHOLE_RESULTS.items() if name in known}}
                 self._fixed |= {name: "throw" for name in known if "overflow_mode" in name}
                 self._client = client
             return self._client
+
+
+def _describe_old_version(version: str) -> str:
+    """Return the advice for a server that is older than all tested ones; otherwise nothing.
+
+    >>> _describe_old_version("24.8.4.1")
+    'ClickHouse 24.8.4.1 is older than the tested versions 25.8, 26.3 and 26.9. Use version 25.8 or later'
+    >>> _describe_old_version("25.10.1")
+    ''
+    """
+    found, oldest = ([*map(int, re.findall(r"[0-9]+", text)[:2])] for text in (version, OLDEST_VERSION))
+    if found >= oldest:
+        return ""
+    return (
+        f"ClickHouse {version} is older than the tested versions {TESTED_VERSIONS}."
+        f" Use version {OLDEST_VERSION} or later"
+    )
 
 
 def _create_pool(url: str) -> Any:
