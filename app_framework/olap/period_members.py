@@ -76,7 +76,7 @@ class CoarseCalendar:
             if any(None in path for path in neighbours):
                 return None
         cut = {path[:length] for path in outside for length in range(1, depth + 1)}
-        shortest = {}
+        shortest: dict[tuple[object, ...], None] = {}
         for path in dict.fromkeys(inside):
             whole = [path[:length] for length in range(1, depth + 1) if path[:length] not in cut]
             if not whole:

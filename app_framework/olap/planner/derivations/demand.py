@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
@@ -119,8 +119,7 @@ class Column:
     measure: CalculatedMeasure
 
 
-if TYPE_CHECKING:
-    Need = Read | LastMembers | Column | CalendarSource
+Need: TypeAlias = "Read | LastMembers | Column | CalendarSource"
 
 
 @dataclass(frozen=True, slots=True)
