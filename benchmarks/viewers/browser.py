@@ -6,6 +6,7 @@ import contextlib
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 import httpx
@@ -15,7 +16,7 @@ from benchmarks.pivot import FLAGS
 from benchmarks.viewers.shops import CARDS, ORDERS_PATH, WRITER_HEADERS, ShopNode, issue_token, make_order
 
 if TYPE_CHECKING:
-    from playwright.sync_api import BrowserContext, Request, WebSocket
+    from playwright.sync_api import BrowserContext, Request, Route, WebSocket
 
 TIMEOUT_MS = 120_000
 SETTLED_MS = 1_500
@@ -51,7 +52,18 @@ def open_browser() -> Iterator[BrowserContext]:
     with sync_playwright() as playwright, playwright.chromium.launch(executable_path=chromium, args=FLAGS) as browser:
         context = browser.new_context()
         context.set_default_timeout(TIMEOUT_MS)
+        context.route("**/embed/assets/**", partial(_serve_file, {}))
         yield context
+
+
+def _serve_file(files: dict[str, tuple[bytes, str]], route: Route) -> None:
+    """Request each file once. A browser's own cache would decide by the age of the checkout."""
+    url = route.request.url
+    if url not in files:
+        response = route.fetch()
+        files[url] = response.body(), response.headers["content-type"]
+    body, media_type = files[url]
+    route.fulfill(body=body, content_type=media_type)
 
 
 class Dashboard:
