@@ -7,7 +7,7 @@ everything else from the cells: formulas, shares, ranks, conditions on measures,
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
@@ -63,6 +63,12 @@ class OutsideRows(ABC):
     @abstractmethod
     def reading(self, stream: RowStream, model: CubeModel, cell: QueryPlan) -> CellRowInput:
         """Return what reads the rows of a cell. It is closed with the stream."""
+
+    @abstractmethod
+    def copying_tree(
+        self, cursor: Cursor, model: CubeModel, table: str, columns: Sequence[str], timeout_s: float
+    ) -> AbstractContextManager[str]:
+        """Return a block with a query that gives a cursor some columns of the table of a tree."""
 
 
 class OutsideTables(ABC):

@@ -86,6 +86,8 @@ def read_nodes(cube: Queryable, tree: NaiveTree, versions: Mapping[str, int] | N
             (str(member), None if up is None else str(up), None, str(sign))
             for member, (_, up, sign, _) in found.items()
         ]
+    if cube.outside is not None:
+        return cast("list[Node]", cube.database.submit_job(partial(_read_from_engine, cube, tree)).result())
 
     def run(cursor: Cursor, view: DataView) -> list[Row]:
         tables = [f"{quote(name)} AS (FROM {rows})" for name, rows in view.sources.items() if rows != quote(name)]
@@ -97,3 +99,13 @@ def read_nodes(cube: Queryable, tree: NaiveTree, versions: Mapping[str, int] | N
     version = versions and versions[cube.node]
     job = database.submit_job(lambda cursor: database.read(cursor, partial(run, cursor), version or None, branch))
     return cast("list[Node]", job.result())
+
+
+def _read_from_engine(cube: Cube, tree: NaiveTree, cursor: Cursor) -> list[Row]:
+    assert cube.outside is not None
+    (path,) = cube.model.find_hierarchies(tree.hierarchy)[0].levels[0].joins
+    table = cube.model.joins.joins[path].table
+    columns = [name for name in table.columns if quote(name) in tree.select]
+    timeout_s = cube.database.limits.query_timeout_s
+    with cube.outside.copying_tree(cursor, cube.model, table.name, columns, timeout_s) as nodes:
+        return cursor.rows(f"WITH {quote(table.name)} AS ({nodes}) {tree.select}")
