@@ -60,7 +60,7 @@ class QueryProblem:
         return {"code": self.code, "field": self.field, "detail": self.detail, "near": list(self.near)}
 
     def __str__(self) -> str:
-        return with_near(f"{self.field}: {self.detail}", self.near)
+        return with_near(f"{self.field}: {self.detail}" if self.field else self.detail, self.near)
 
 
 PROBLEMS_MAX = 20
