@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any
 
@@ -84,8 +84,8 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
         finally:
             statements.close()
         response = await rows_response(rows, media_type, "answer")
-        if rows.notices:
-            response.headers["X-Notices"] = json.dumps(rows.notices)
+        if rows._hints:
+            response.headers["X-Notices"] = json.dumps(rows._hints)
         return response
 
     return router
@@ -94,11 +94,9 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
 class _StatementResult(RowSet):
     """The rows of a statement with its notices."""
 
-    notices: Sequence[str] = ()
-
     def head(self) -> dict[str, object]:
         """Return the JSON document without its rows."""
-        return super().head() | ({"notices": self.notices} if self.notices else {})
+        return super().head() | ({"notices": self._hints} if self._hints else {})
 
 
 async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -> _StatementResult:
@@ -110,7 +108,7 @@ async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
     rows = _build_row_set(await statement.run(values))
     rows.missing = statement.missing
-    rows.notices = statement.notices
+    rows._hints = statement.notices
     return rows
 
 

@@ -96,7 +96,8 @@ def workbook_of_rows(rows: RowSet) -> bytes:
             for row in piece:
                 sheet.write(row)
         counts = [("rows of the cell", str(rows.count)), ("rows here", str(sheet.line))]
-        book.add_origin(rows.cube, rows.versions, [*counts, *map(_describe_missing, rows.missing)])
+        hints = [("hint", _fit_text(hint, "a hint")) for hint in rows._hints]
+        book.add_origin(rows.cube, rows.versions, [*counts, *hints, *map(_describe_missing, rows.missing)])
     return book.content
 
 
