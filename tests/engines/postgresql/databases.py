@@ -25,7 +25,7 @@ DEFAULTS = {
     "transform_null_equals": "on",
     "array_nulls": "off",
 }
-_TYPES = {"DOUBLE": "float8", "FLOAT": "real", "TINYINT": "smallint", "VARCHAR": "text"}
+_TYPES = {"DOUBLE": "float8", "FLOAT": "real", "TINYINT": "smallint", "VARCHAR": "text", "DOUBLE[]": "float8[]"}
 
 
 @dataclass
@@ -54,10 +54,16 @@ class ForeignDatabase:
                 connection.execute(f"CREATE SCHEMA IF NOT EXISTS {table.partition('.')[0]}")
             connection.execute(f"CREATE TABLE {table} ({columns})")
             text = io.BytesIO()
-            pyarrow.csv.write_csv(local.sql(f"SELECT CAST(COLUMNS(*) AS VARCHAR) FROM {rows}").to_arrow_table(), text)
+            texts = ", ".join(_write_text(name, kind) for name, kind, *_ in described)
+            pyarrow.csv.write_csv(local.sql(f"SELECT {texts} FROM {rows}").to_arrow_table(), text)
             with connection.cursor().copy(f"COPY {table} FROM STDIN (FORMAT csv, HEADER)") as copy:
                 copy.write(text.getvalue())
             connection.execute(f"ANALYZE {table}")
+
+
+def _write_text(column: str, kind: str) -> str:
+    text = f'CAST("{column}" AS VARCHAR)'
+    return f"translate({text}, '[]', '{{}}')" if kind == "DOUBLE[]" else text
 
 
 @contextmanager

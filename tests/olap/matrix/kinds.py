@@ -55,6 +55,7 @@ class Subject:
     versions: dict[str, dict[str, int]] = field(default_factory=dict)  # by `OLD` and `NEWEST`
     adapt: Callable[[str, dict], dict] = lambda shape, request: request  # adds the fields that choose this kind
     has_documents: bool = True
+    cube: str = "sales"
 
     def write(self, path, body, method="POST"):
         response = self.client.request(method, path, json=body)
@@ -150,7 +151,8 @@ def start_node(shop, settings, *auto, sources=()):
 @contextmanager
 def start_cluster(shop, settings, nodes, sources=()):
     """Start simulated nodes, and yield the cube of the first one."""
-    settings["documents"]["databases"]["Chain"] = {"replication-factor": len(nodes)}
+    if "documents" in settings:
+        settings["documents"]["databases"]["Chain"] = {"replication-factor": len(nodes)}
     with DistributionTestHelper(seed=shop.seed) as helper:
         started = helper.cluster(Application("shop", sources=sources), nodes=nodes, properties=settings)
         node, databases = started[0], [(each.run, each[Database]) for each in started]
@@ -381,21 +383,35 @@ def choose_orders(shape, request):
     return request | {"where": sizes | request.get("where", {})} if shape == "rows" else request
 
 
+@dataclass(frozen=True)
+class Engine:
+    """A running engine with the empty database `matrix`."""
+
+    settings: dict
+    create: Callable[[str, str], object]  # makes a table from a file
+    execute: Callable[[str], object]
+
+    def take_tables(self, settings, refresh):
+        """Move all tables of some settings into the engine."""
+        for name, table in settings["database"]["tables"].items():
+            self.create(f"matrix.{name}", table["source"]["parquet"])
+            table["source"] = {"engine": f"warehouse/matrix.{name}"}
+        settings["engines"] = {"warehouse": {**self.settings, "refresh": refresh}}
+
+
 @contextmanager
-def start_over_engine(shop, engine, create, *, has_rule=False):
-    """Yield a cube over the database `matrix` of an engine. `create` makes a table there from a file."""
+def start_over_engine(shop, opening, *, has_rule=False):
+    """Yield a cube over the engine that a context manager opens."""
     settings = shop.configure(regions=WITH_SECRET if has_rule else REGIONS, items="present", has_documents=False)
-    for name, table in settings["database"]["tables"].items():
-        create(f"matrix.{name}", table["source"]["parquet"])
-        table["source"] = {"engine": f"warehouse/matrix.{name}"}
-    settings["engines"] = {"warehouse": {**engine, "refresh": "1h"}}
-    with start_node(shop, add_rule(settings) if has_rule else settings, EnginesAutoConfiguration) as subject:
-        subject.versions = dict.fromkeys((OLD, NEWEST), subject.read_versions())
-        yield subject.restrict() if has_rule else subject
+    with opening as engine:
+        engine.take_tables(settings, "1h")
+        with start_node(shop, add_rule(settings) if has_rule else settings, EnginesAutoConfiguration) as subject:
+            subject.versions = dict.fromkeys((OLD, NEWEST), subject.read_versions())
+            yield subject.restrict() if has_rule else subject
 
 
-@kind("EngineReader", "ClickHouse", family="engine")
-def clickhouse(shop, *, has_rule=False):
+@contextmanager
+def open_clickhouse():
     pytest.importorskip("chdb", reason="needs chdb: make peers")
     client = pytest.importorskip("clickhouse_connect", reason="needs clickhouse-connect: make peers").get_client(
         dsn="chdb://memory"
@@ -406,11 +422,16 @@ def clickhouse(shop, *, has_rule=False):
 
     client.command("CREATE DATABASE matrix")
     try:
-        with start_over_engine(shop, {"url": "chdb://memory"}, create, has_rule=has_rule) as subject:
-            yield subject
+        yield Engine({"url": "chdb://memory"}, create, client.command)
     finally:
         client.command("DROP DATABASE matrix")
         client.close()
+
+
+@kind("EngineReader", "ClickHouse", family="engine")
+def clickhouse(shop, *, has_rule=False):
+    with start_over_engine(shop, open_clickhouse(), has_rule=has_rule) as subject:
+        yield subject
 
 
 @kind(family="engine", marks=None)
@@ -418,13 +439,15 @@ def restricted_clickhouse(shop):
     yield from clickhouse(shop, has_rule=True)
 
 
+@contextmanager
+def open_postgresql():
+    with postgres() as server, create_foreign_database(server) as database:
+        yield Engine({"url": database.address}, database.load, database.execute)
+
+
 @kind("PostgreSQL", family="engine")
 def postgresql(shop, *, has_rule=False):
-    with (
-        postgres() as server,
-        create_foreign_database(server) as database,
-        start_over_engine(shop, {"url": database.address}, database.load, has_rule=has_rule) as subject,
-    ):
+    with start_over_engine(shop, open_postgresql(), has_rule=has_rule) as subject:
         yield subject
 
 
@@ -433,15 +456,23 @@ def restricted_postgresql(shop):
     yield from postgresql(shop, has_rule=True)
 
 
-@kind("Spark", family="engine", marks=None)
-def spark(shop):
+@contextmanager
+def open_spark(folder):
     if not spark_server.SPARK.exists():
         pytest.skip(spark_server.MISSING)
-    with spark_server.start_spark(shop.folder) as address, spark_server.open_session(address) as session:
+    with spark_server.start_spark(folder) as address, spark_server.open_session(address) as session:
+
+        def execute(sql):
+            session.sql(sql).collect()
 
         def create(table, file):
-            session.sql(f"CREATE TABLE {table} USING parquet LOCATION '{file}'").collect()
+            execute(f"CREATE TABLE {table} USING parquet LOCATION '{file}'")
 
-        session.sql("CREATE DATABASE matrix").collect()
-        with start_over_engine(shop, {"url": address, "password": spark_server.TOKEN}, create) as subject:
-            yield subject
+        execute("CREATE DATABASE matrix")
+        yield Engine({"url": address, "password": spark_server.TOKEN}, create, execute)
+
+
+@kind("Spark", family="engine", marks=None)
+def spark(shop):
+    with start_over_engine(shop, open_spark(shop.folder)) as subject:
+        yield subject

@@ -1,4 +1,4 @@
-"""Seeded queries. Each has the fields of a query, of a drillthrough and of a list of members."""
+"""Seeded queries. Each has the fields of a query, of a drillthrough, of a list of members and of an explanation."""
 
 from __future__ import annotations
 
@@ -77,9 +77,20 @@ FIELDS = {
         "prefix": lambda draw: draw.choice("dfg"),
         "limit": lambda draw: draw.randint(1, 3),
     },
+    "change": {name: SHARED[name] for name in ("where", "any", "branch", "version", "time-zone")}
+    | {
+        "measure": lambda draw: draw.choice(["orders", "revenue", "mean", "buyers", "basket"]),
+        "from": lambda draw: {"month": 12},
+        "to": lambda draw: {"month": draw.randint(1, 2)},
+        "levels": lambda draw: ["family"],
+        "limit": lambda draw: draw.randint(5, 12),
+        "define": lambda draw: INITIAL,
+    },
 }
 """The generator of each field, by the shape of the result."""
-NAMES = sorted({name for fields in FIELDS.values() for name in fields})
+REQUIRED = {"measure", "from", "to"}
+"""The fields of every explanation."""
+NAMES = sorted({name for fields in FIELDS.values() for name in fields} - REQUIRED)
 EXCLUSIVE = ["branch", "version", "fresh"]
 """A query has at most one of these."""
 
@@ -94,7 +105,9 @@ class Question:
 
     def write(self, shape, without=()):
         """Return the request for an output. Its levels and measures show the effects of the other fields."""
-        names = self.fields.difference(without) | {"measures", "level"}
+        names = self.fields.difference(without) | {"measures", "level", *REQUIRED}
+        if shape == "change":  # an explanation by all levels takes long
+            names |= {"levels"}
         if names & {"order", "top", "all-members", "time-zone", "having", "offset", "limit", *EXCLUSIVE}:
             names |= {"levels", "columns"}
         if shape == "rows" and names & {"limit", "offset"}:  # otherwise, any rows would be right
@@ -106,7 +119,7 @@ class Question:
         if self.filter:
             request["where"] = {**request.get("where", {}), self.filter[0]: self.filter[1]}
         defined = request.get("define", {})
-        if shape == "rows":
+        if shape in ("rows", "change"):
             return request | ({"where": {**request.get("where", {}), "initial": ["E", "N"]}} if defined else {})
         needed = {"item": "all-members" in names, "hour": "time-zone" in names, "initial": "initial" in defined}
         request["levels"] = [*request.get("levels", ()), *filter(needed.get, needed)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+from collections import defaultdict
 from dataclasses import fields
 from itertools import cycle
 from pathlib import Path
@@ -14,8 +15,13 @@ import app_framework
 from app_framework.client.async_cubes import AsyncCube, AsyncCubes
 from app_framework.mcp.tools import TOOLS
 from app_framework.olap import CubeQuery, Drillthrough, Queryable
-from app_framework.olap.http.routes import router
+from app_framework.olap.http.routes import ChangeBody, router
+from app_framework.testing import GoldenFiles
+from app_framework.verify.http.routes import router as proof_router
+from tests.examples import sample
+from tests.olap.matrix import every_key, refusals
 from tests.olap.matrix.comparison import Comparison
+from tests.olap.matrix.every_key_check import EveryKeyCheck
 from tests.olap.matrix.kinds import KINDS, start_reference
 from tests.olap.matrix.outputs import OUTPUTS
 from tests.olap.matrix.questions import BY_COUNTRY, FIELDS, WITHOUT_MATCH, Question, cover_fields, isolate_fields
@@ -25,12 +31,18 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::app_framework.client.errors.AnswerWarning"),
     pytest.mark.filterwarnings("ignore:PySpark does not yet fully support:FutureWarning"),
 ]
+SHOWS_REFUSALS = {"local": "any", "query_cube": "query cube", "postgresql": "engine"}
+"""The kinds that get the examples of the listed refusals, each with its family."""
 
 
 def check_kind(name, shop, questions, *, step=1):
     """Ask each query through all outputs, or through every `step`th one, so that the outputs take turns."""
-    comparison, turns = Comparison(KINDS[name].family), cycle([*OUTPUTS][at::step] for at in range(step))
+    comparison = Comparison(KINDS[name].family)
+    names = [name for name, output in OUTPUTS.items() if output.shape in FIELDS]
+    turns = cycle(names[at::step] for at in range(step))
     with KINDS[name].start(shop) as subject:
+        if name in SHOWS_REFUSALS:
+            comparison.check_listed_refusals(subject, SHOWS_REFUSALS[name])
         for question in questions:
             comparison.collect(subject, question, next(turns))
         if subject.has_documents:
@@ -44,7 +56,7 @@ def check_kind(name, shop, questions, *, step=1):
         comparison.compare(reference.load())
     if comparison.faults:
         pytest.fail("\n".join(comparison.faults), pytrace=False)
-    assert sum(bool(found.rows) for _, _, found in comparison.answers) > len(questions) * len(OUTPUTS) / step / 2
+    assert sum(bool(found.rows) for _, _, found in comparison.answers) > len(questions) * len(names) / step / 2
 
 
 @pytest.mark.slow
@@ -68,6 +80,30 @@ def test_fields_alone_and_in_new_groups(kind, seed, tmp_path):
     check_kind(kind, Shop(tmp_path, seed), [*cover_fields(seed), *isolate_fields(seed, 4)])
 
 
+@pytest.fixture(scope="module")
+def plain_results():
+    """The results of the plain cubes with every key, by cube and user. All kinds get the same requests."""
+    return defaultdict(dict)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", sample(4, [*every_key.KINDS]))
+def test_the_model_with_every_key_is_like_the_plain_one_or_refused(kind, plain_results, tmp_path, request):
+    check = EveryKeyCheck(kind, tmp_path, plain_results)
+    check.run()
+    if check.faults:
+        pytest.fail("\n".join(check.faults), pytrace=False)
+    compare_file(request, refusals.FILE, refusals.write_file(kind, check.refusals))
+
+
+def test_the_manual_lists_the_refusals_of_fields_and_of_every_key(request):
+    compare_file(request, refusals.REFERENCE, refusals.write_reference())
+
+
+def compare_file(request, path, text):
+    GoldenFiles(path.parent, rewrite=request.config.getoption("--rewrite"))(path.name, text)
+
+
 @pytest.mark.slow
 def test_every_class_of_cube_has_a_kind():
     """The source is searched, because some classes cannot be imported without the libraries of their starter."""
@@ -83,7 +119,8 @@ def test_every_class_of_cube_has_a_kind():
 
 
 WITHOUT_ROWS = r"""(?x)
-    .*(explain|branch|discovery|unrestricted).* | GET\ /cubes(/{cube}(/rules)?)? | MCP\ (list_cubes|describe_cube)
+    .*(branch|discovery|unrestricted).* | .*(explain|verify) | GET\ /cubes(/{cube}(/rules)?)?
+    | MCP\ (list_cubes|describe_cube)
     | Manager\.(check|check_drillthrough|listen|readable|tables|untouched|versions)
     | AsyncCube\.(measures|levels|insert|delete)
 """
@@ -92,7 +129,8 @@ SAME_AS = {"WS /cubes/{cube}/stream": "AsyncCube.follow", "AsyncCube.ask": "Asyn
 
 @pytest.mark.slow
 def test_every_route_tool_and_method_with_rows_is_an_output():
-    offered = {f"{method} {route.path}" for route in router.routes for method in getattr(route, "methods", ["WS"])}
+    routes = [*router.routes, *proof_router.routes]
+    offered = {f"{method} {route.path}" for route in routes for method in getattr(route, "methods", ["WS"])}
     offered |= {"POST /sql", *(f"MCP {tool['name']}" for tool in TOOLS)}
     for name, owner in (("Manager", Queryable), ("AsyncCube", AsyncCube), ("AsyncCubes", AsyncCubes)):
         offered |= {f"{name}.{each}" for each, value in vars(owner).items() if callable(value) and each[0] != "_"}
@@ -106,6 +144,7 @@ def test_every_field_is_asked():
         "cells": [each.name for each in fields(CubeQuery)],
         "rows": [each.name for each in fields(Drillthrough) if each.init],
         "members": [*inspect.signature(AsyncCube.members).parameters][1:],
+        "change": [each.alias or name for name, each in ChangeBody.model_fields.items()],
     }
     for shape in FIELDS:
         asked = {name for question in cover_fields(0) for name in question.write(shape)}
