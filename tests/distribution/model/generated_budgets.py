@@ -145,8 +145,20 @@ def prepare(folder, wholes=WHOLES):
         cubes[whole.name] = {"dimensions": {"Shop": ["shop"]}, "parts": parts}
         rules.append({"cube": whole.name, "groups": ["staff"]})
         rules.append({"cube": whole.name, "groups": ["south"], "where": {"shop": "south"}})
+    return _write_settings(folder, {"tables": tables, "references": references}, cubes, rules)
+
+
+def prepare_whole(folder, files, parts):
+    """Return the runner of a node with the whole `shop`, given the texts of its tables."""
+    for name, text in files.items():
+        (folder / f"{name}.csv").write_text(text)
+    tables = {name: {"source": {"csv": f"{name}.csv"}} for name in files}
+    return _write_settings(folder, {"tables": tables}, {"shop": {"parts": parts}}, [{"cube": "shop", "groups": "*"}])
+
+
+def _write_settings(folder, database, cubes, rules):
     settings = {
-        "database": {"tables": tables, "references": references},
+        "database": database,
         "schemas": {"Shops": {"cubes": cubes}},
         "security": {"users": {"u": {"password": "a long password", "roles": ["reader"]}}, "cube-rules": rules},
     }

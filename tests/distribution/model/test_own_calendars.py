@@ -14,6 +14,7 @@ from tests.distribution.model.generated_budgets import (
     draw_query,
     list_measures,
     prepare,
+    prepare_whole,
     read_cells,
 )
 from tests.examples import sample
@@ -184,3 +185,42 @@ def test_siblings_in_a_window_are_the_periods_that_begin_within_it(node, name):
     for cube, beside in ((whole.part("sales"), []), (name, ["target"])):
         cells = read_cells(node, cube, ["x", "y", "sold", *beside], ["year", whole.period], define=define, totals="all")
         assert all(x == (y if cell[1] else sold) for cell, (x, y, sold, *_) in cells.items())
+
+
+OTHER_FILES = {
+    "sales": "ts,y,m,plan,amount\n2024-02-20 10:00,2024,2,a,1\n2024-03-05 10:00,2024,3,a,2\n"
+    "2025-02-10 09:00,2025,2,a,4\n2025-03-20 09:00,2025,3,b,8\n",
+    "budget": "ts,y,m,plan,amount\n" + "".join(f"2025-{month:02}-01 00:00,2025,{month},a,10\n" for month in (2, 3, 5)),
+}
+PERIODS = {"year": "year(ts)", "month": "month(ts)"}
+STORED = {"year": "y", "month": "m"}
+SLICED = {"Plan": {"levels": ["plan"], "slicing": True, "default": "a"}}
+
+
+@pytest.mark.parametrize(
+    ("periods", "below", "more"),
+    [
+        (PERIODS, {"date": "CAST(ts AS DATE)", "time": "ts"}, {}),
+        (PERIODS, {"date": "CAST(ts AS DATE)"}, SLICED),
+        (STORED, {"date": "CAST(ts AS DATE)"}, {}),
+    ],
+    ids=["timestamps", "slicing", "stored columns"],
+)
+def test_other_kinds_of_levels_have_the_values_of_their_part(tmp_path, periods, below, more):
+    parts = {
+        name: {"base": name, "dimensions": {"Time": {"levels": levels}, **more}, "measures": {of: {"sum": "amount"}}}
+        for name, levels, of in (("sales", periods | below, "sold"), ("budget", periods, "target"))
+    }
+    with prepare_whole(tmp_path, OTHER_FILES, parts).run() as node:
+        kinds = list_measures("sold", "date", "month")
+        for kind in ("year to date", "closing", "year before", "last year to date"):
+            query = {
+                "levels": ["year", "month", *map(str.lower, more)],
+                "where": {},
+                "group": "staff",
+                "define": kinds[kind],
+            }
+            cells = read_cells(node, "shop", ["x", "target"], **query)
+            assert len(cells) > 4
+            for cell, (value, _) in cells.items():
+                assert value == read_one_cell(node, "sales", query, cell), (kind, cell)
