@@ -204,7 +204,9 @@ def _find_problems(model: CubeModel, rows: EngineRows) -> Iterator[ModelProblem]
     assert definition is not None, "it has tables"
     paths = {level.name: level.path for level in definition.levels}
     paths |= {measure.name: measure.path for measure in definition.measures}
-    parts = [("level", level.name, partial(plan_members, model, level.full_name, None)) for level in model.levels]
+    # An engine without bridges refuses `through` by that name, in a later check.
+    levels = [level for level in model.levels if rows.reads_bridges or not level.has_many]
+    parts = [("level", level.name, partial(plan_members, model, level.full_name, None)) for level in levels]
     parts += [("measure", name, partial(plan_query, model, CubeQuery([name]))) for name in model.measure_names]
     for kind, name, planned in parts:
         try:
