@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -14,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 import duckdb
+import time_machine
 
 from app_framework.database.errors import ModelError
 from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
@@ -23,6 +25,7 @@ from tests.olap.access.couriers import read_model, write_world
 from tests.olap.matrix.kinds import add_rule, open_clickhouse, open_postgresql, start_cluster, start_node
 
 WORLD = 1
+REFRESH_S = 3_600
 SHARDS = {"a": ("bike", "boat"), "b": ("van", "mule")}
 """The services on each node of the query cube. Each firm has rows on both."""
 CUBE_KEY = ""
@@ -35,8 +38,8 @@ def read_cubes():
     whole = schemas["Platform"]["cubes"]["platform"]
     shipping = whole["parts"]["shipping"]
     del shipping["base"]
-    time = whole["dimensions"]["Time"]
-    time["date"] = time["date"]["shipping"]
+    calendar = whole["dimensions"]["Time"]
+    calendar["date"] = calendar["date"]["shipping"]
     shipping["dimensions"] = whole["dimensions"] | shipping["dimensions"]
     tracking = schemas["Tracking"]["cubes"]["tracking"]
     tracking["dimensions"]["Service"] = ["service"]
@@ -233,15 +236,18 @@ def placed(couriers):
 def over_engine(opening, couriers):
     with opening() as engine:
         loaded = couriers.configure()
-        engine.take_tables(loaded, "5s")
+        engine.take_tables(loaded, f"{REFRESH_S}s")
 
         def start():
             settings = loaded | {name: each for name, each in couriers.configure().items() if name != "database"}
             return start_node(couriers, settings, EnginesAutoConfiguration)
 
-        again = "INSERT INTO matrix.parcels SELECT * FROM matrix.parcels WHERE firm = 'ant'"
-        with start_without_refused(couriers, start) as subject:
-            yield subject, partial(engine.execute, again)
+        def insert_and_expire():
+            engine.execute("INSERT INTO matrix.parcels SELECT * FROM matrix.parcels WHERE firm = 'ant'")
+            later.enter_context(time_machine.travel(time.time() + REFRESH_S))
+
+        with ExitStack() as later, start_without_refused(couriers, start) as subject:
+            yield subject, insert_and_expire
 
 
 KINDS = {

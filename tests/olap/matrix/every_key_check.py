@@ -60,7 +60,7 @@ class EveryKeyCheck:
         measures, levels = read_names(reader)
         turn = int(name.startswith("restricted"))
         if reader.cube == "shipping":
-            self._compare_outputs(name, reader, measures, turn)
+            self._compare_outputs(name, reader, measures, levels, turn)
         measures = [each for each in measures if each not in OF_OTHER_PART]
         levels = [each for each in levels if each not in OF_OTHER_PART]
         comparison = Comparison("", self.plain_results[name])
@@ -73,10 +73,10 @@ class EveryKeyCheck:
             self._check_proofs(reader, measures)
         return comparison, {*measures, *levels}
 
-    def _compare_outputs(self, name, reader, measures, turn):
+    def _compare_outputs(self, name, reader, measures, levels, turn):
         """Compare all outputs with a query on the same cube, because all kinds could share a fault."""
         comparison = Comparison("")
-        for output, request in list_hinted_requests(measures, turn):
+        for output, request in list_hinted_requests(measures, levels, turn):
             comparison.collect_request(reader, output, request)
         comparison.compare(reader)
         self.faults += [f"{name}: {fault}" for fault in comparison.faults]

@@ -56,7 +56,7 @@ def list_requests(measures, members, turn):
         yield PLAIN["proof"], {"measures": [measure], **JANUARY}
 
 
-def list_hinted_requests(measures, turn):
+def list_hinted_requests(measures, levels, turn):
     """Yield requests whose results have hints for every other output of cells, and for explanations."""
     where = {"licence": {"not": ["ant licence 0"]}}
     if "beside" in measures:  # a measure of another part, without the levels
@@ -67,8 +67,9 @@ def list_hinted_requests(measures, turn):
         change = {"measure": "shipped", **MONTHS, "levels": ["service"], "where": where}
     for name in list_outputs("cells")[turn::2]:
         yield name, query
-    for name in list_outputs("change"):
-        yield name, change
+    if "licence" in levels:
+        for name in list_outputs("change"):
+            yield name, change
 
 
 def list_proofs(measures):

@@ -28,6 +28,27 @@ fields:
 
 # The rest is recorded from the model with every key: make test ARGS="--rewrite -m '' tests/olap/matrix -k every_key"
 model:
+  clickhouse:
+    proof:
+      '… cannot be proved: its calendar table cannot be read, and has days without rows.':
+      - '`cumulative`'
+    the start:
+      column … of table … has the unsupported type Array(Nullable(Float64)). Convert it in a view of the engine:
+      - '`sum` of arrays'
+      cube … has its rows in an engine, which cannot read a bridge table. PostgreSQL can.:
+      - '`through`'
+      measure … uses `product`, which is not computed like in DuckDB in engine …. Add a column to its table instead.:
+      - '`product`'
+  placed:
+    drillthrough:
+      level … comes from a measure, whose values no data cube has for all rows.:
+      - a level from a measure
+    proof:
+      '… cannot be proved: its calendar table cannot be read, and has days without rows.':
+      - '`cumulative`'
+    the start:
+      ? 'table … is placed, so several nodes compute this cube: a distributed cube has no time zone of its own. Remove it, and give queries a `time-zone`.'
+      : - '`time-zone` of the cube'
   plain:
     proof:
       '… cannot be proved: `siblings` with a window of time.':
