@@ -279,6 +279,11 @@ class BrowserSessions(Sessions, Lifecycle):
         query = urlencode({"next": next_url} | why)
         return f"/login?{query if len(query) <= QUERY_CHARS_MAX else urlencode(why)}"
 
+    @property
+    @override
+    def _has_browser_login(self) -> bool:
+        return self.ways.users or self.ways.company
+
     @override
     def _find_metadata(self, path: str) -> str:
         return METADATA + path if self.ways.company and path == "/mcp" else ""

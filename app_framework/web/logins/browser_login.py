@@ -35,7 +35,8 @@ def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Respons
     if not headers.get("user-agent", "").startswith(BROWSER):
         return problem.response()
     is_login = scope["path"].removeprefix(root) == "/login/callback"  # a login that has failed says why
-    if scope["method"] == "GET" and not is_login and headers.get("accept", "").lower().startswith("text/html"):
+    is_page = scope["method"] == "GET" and headers.get("accept", "").lower().startswith("text/html")
+    if is_page and not is_login and sessions._has_browser_login:
         query = scope["query_string"].decode("latin-1")
         page = f"{quote(scope['path'])}{f'?{query}' if query else ''}"
         return RedirectResponse(root + sessions.login_url(page, headers.get("cookie", "").encode("latin-1")), 303)

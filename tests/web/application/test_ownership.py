@@ -284,6 +284,7 @@ def test_a_probe_does_not_search_the_routes_of_the_application() -> None:
 
     routes = [Watched(path, lambda _: PlainTextResponse("mine")) for path in ("/actuator/health/own", "/{a}/{b}/{c}")]
     with serving(FastAPI(routes=[*routes])) as client:
+        asked.clear()  # the start looks for hidden pages
         assert client.get("/actuator/health/liveness").json() == {"status": "UP"}
         assert client.get("/actuator/health/own").text == "mine"
     assert set(asked) == {"/actuator/health/own"}
