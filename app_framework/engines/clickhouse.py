@@ -217,7 +217,7 @@ class ClickHouse(CellEngine):
                 known = client.server_settings
                 if "session_timezone" not in known:
                     client.close()
-                    text = _describe_old_version(client.server_version) or "it lacks the setting `session_timezone`"
+                    text = _describe_old_version(str(client.server_version)) or "it has no setting `session_timezone`"
                     raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
                 self._fixed = {**LIKE_DUCKDB, **{name: value for name, value in WHOLE_RESULTS.items() if name in known}}
                 self._fixed |= {name: "throw" for name in known if "overflow_mode" in name}
