@@ -2,40 +2,28 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import logging
 import threading
 from collections import Counter
-from collections.abc import Awaitable, Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import parse_qsl, urlencode
 
-from fastapi import APIRouter
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_validator
 from starlette.exceptions import HTTPException
-from starlette.requests import Request
-from starlette.responses import Response
 
 from app_framework._internal.files.disk import replace_file
 from app_framework.database.files.errors import join_names
-from app_framework.olap import Manager
-from app_framework.olap.http.section import VIEWS_PAGE
-from app_framework.security.access_rules import VIEWS_DATABASE
-from app_framework.web.access import access_of
-from app_framework.web.autowired import Autowired
-from app_framework.web.content.request_body import JsonBody, RequestBody
-from app_framework.web.pages import json_page
+from app_framework.web.content.request_body import RequestBody
 
 DASHBOARDS = "*"
 """The cube under which dashboards are stored."""
 VIEWS_MAX = 500
 NAME_CHARS_MAX = 200
 LAYOUT_CHARS_MAX = 200_000
-_DOCUMENTS = f"/databases/{VIEWS_DATABASE}/docs/views"
-"""The address of views in a database. Its access rules also hold for the file."""
 
 _logger = logging.getLogger("app_framework.web.studio.views")  # the name that `logging.level` knows
 
@@ -110,10 +98,11 @@ class ViewsFile:
             )
         self._missing_cubes = missing
 
-    def change(self, change: ViewChange) -> None:
-        """Save or delete a view, durably."""
+    def change(self, change: ViewChange, check: Callable[[Sequence[SavedView], Sequence[SavedView]], None]) -> None:
+        """Save or delete a view, durably. `check` may refuse that; it receives the views before and after it."""
         with self._changing:
-            views = {(view.cube, view.name): view for view in self.read()}
+            before = self.read()
+            views = {(view.cube, view.name): view for view in before}
             known = views.pop((change.cube, change.name), None)
             if not change.overwrite and (known.address if known else None) != change.before:
                 raise HTTPException(409, f"The view {change.name!r} has been saved by somebody else.")
@@ -121,8 +110,8 @@ class ViewsFile:
                 if len(views) >= VIEWS_MAX:
                     raise HTTPException(413, f"A file has at most {VIEWS_MAX} views. Delete one first.")
                 view = SavedView(cube=change.cube, name=change.name, layout=change.layout)
-                has_parts = known is not None and isinstance(known.layout, dict)
-                views[change.cube, change.name] = _split_layout(view) if has_parts else view
+                views[change.cube, change.name] = split_layout(view)
+            check(before, [*views.values()])
             try:
                 self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
                 replace_file(self._path, encode_views(views.values()))
@@ -149,8 +138,10 @@ def _decode_views(content: bytes) -> list[SavedView]:
     return views
 
 
-def _split_layout(view: SavedView) -> SavedView:
-    """Return a dashboard with its parts as an object, if the file then gives the same address back."""
+def split_layout(view: SavedView) -> SavedView:
+    """Return a dashboard with its parts as an object, which can be reviewed, if that gives the same address back."""
+    if view.cube != DASHBOARDS:
+        return view
     with suppress(ValueError, RecursionError):
         parts = {name: json.loads(part) for name, part in parse_qsl(view.address.removeprefix("#"))}
         (split,) = _decode_views(encode_views([SavedView(cube=view.cube, name=view.name, layout=parts)]))
@@ -164,29 +155,3 @@ def encode_views(views: Iterable[SavedView]) -> bytes:
     ordered = sorted(views, key=lambda view: (view.cube, view.name))
     text = json.dumps([view.model_dump() for view in ordered], indent=2, ensure_ascii=False)
     return f"{text}\n".encode()
-
-
-def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[], Awaitable[None]]) -> None:
-    """Add the routes that read and change the views in a file."""
-    known = None if path is None else ViewsFile(path)
-
-    def open_file(request: Request, method: str) -> ViewsFile:
-        access_of(request).check(method, _DOCUMENTS)
-        if known is None:
-            raise HTTPException(404, "This node keeps no views in a file. Set studio.views-file.")
-        return known
-
-    @router.get(f"{VIEWS_PAGE}/file")
-    async def list_views(request: Request, manager: Autowired[Manager]) -> Response:
-        """Return the views in the file."""
-        file = open_file(request, "GET")
-        views = await asyncio.to_thread(file.read)
-        file.warn_of_missing_cubes(views, manager.unrestricted().cubes)
-        return json_page([{**view.model_dump(), "layout": view.address} for view in views])
-
-    @router.post(f"{VIEWS_PAGE}/file")
-    async def change_view(change: JsonBody[ViewChange], request: Request) -> Response:
-        """Save or delete a view in the file."""
-        await asyncio.to_thread(open_file(request, "PUT").change, change)
-        await on_change()
-        return json_page({"name": change.name})

@@ -1,4 +1,4 @@
-"""The dashboards of ``studio.embed``: their cards in the views file, and the checks of the start."""
+"""The dashboards of ``studio.embed``: their cards in the views file, and the checks of the start and of changes."""
 
 from __future__ import annotations
 
@@ -69,6 +69,28 @@ def check_dashboards(
             raise EmbeddedDashboardError(name, f"the file is damaged. {error.detail}") from None
         for reason in _list_faults(name, groups, views, rules, manager):
             raise EmbeddedDashboardError(name, reason)
+
+
+def check_change(
+    properties: StudioProperties,
+    rules: CubeRules | None,
+    manager: Manager,
+    before: Sequence[SavedView],
+    after: Sequence[SavedView],
+) -> None:
+    """Refuse a change of the views that the next start would refuse. Faults that the file has already can be repaired.
+
+    Raises:
+        HTTPException: the change adds a fault to an embedded dashboard.
+    """
+    for name, groups in properties.embed.dashboards.items():
+        known = set(_list_faults(name, groups, before, rules, manager))
+        if not any(view.cube == DASHBOARDS and view.name == name for view in (*before, *after)):
+            continue  # its fault suggests similar names, which may change
+        for reason in _list_faults(name, groups, after, rules, manager):
+            if reason not in known:
+                text = f"Customers see the dashboard {name!r} (studio.embed.dashboards), so nothing was changed."
+                raise HTTPException(400, f"{text} After this change, {reason}")
 
 
 def _list_faults(

@@ -1,6 +1,7 @@
 """The routes of embedded dashboards give a viewer only its dashboard, and the start refuses one that cannot work."""
 
 import json
+from urllib.parse import urlencode
 
 import pytest
 
@@ -153,3 +154,33 @@ def change_cards(*cards):
 )
 def test_the_start_refuses_a_dashboard_that_cannot_work(tmp_path, views, settings, error):
     assert error in prepare(tmp_path, views, **settings).fails().description
+
+
+def change_view(node, cube, name, layout):
+    change = {"cube": cube, "name": name, "layout": layout, "overwrite": True}
+    return Client(node, token=STAFF).post("/studio/views/file", json=change)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("cube", "name", "layout"),
+    [
+        (next(view["cube"] for view in VIEWS if view["name"] == "Products"), "Products", None),
+        ("*", "Sales", None),
+        ("*", "Sales", '#cards=[{"cube":"people"}]'),
+    ],
+    ids=["its view", "itself", "a cube without a rule"],
+)
+def test_the_studio_refuses_a_change_that_would_stop_the_next_start(node, folder, cube, name, layout):
+    before = (folder / "views.json").read_bytes()
+    response = change_view(node, cube, name, layout)
+    assert (response.status_code, "the dashboard 'Sales'" in response.text) == (400, True)
+    assert (folder / "views.json").read_bytes() == before
+
+
+def test_a_new_dashboard_is_written_as_an_object(node, folder):
+    cards = [{"cube": "sales", "as": "figure", "layout": "#values=revenue"}]
+    layout = "#" + urlencode({"cards": json.dumps(cards, separators=(",", ":"))})
+    assert change_view(node, "*", "New", layout).is_success
+    assert {"cube": "*", "name": "New", "layout": {"cards": cards}} in json.loads((folder / "views.json").read_text())
+    assert change_view(node, "*", "New", None).is_success
