@@ -116,6 +116,6 @@ class KnownTables:
 def _describe_change(expected: DataType, present: str | None) -> str:
     """Return how a column in the engine differs from the node's, "" if it does not."""
     if present is None:
-        return "was removed or has another type"
+        return "was removed, has another type, or may no longer be read"
     kind = DataType.of_engine("VARCHAR" if present == ENCODED else present)
     return "" if kind.sql == expected.sql else f"was {expected.name} and has another type now, {kind.name}"
