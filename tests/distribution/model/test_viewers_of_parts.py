@@ -162,3 +162,22 @@ def test_the_cubes_of_a_query_cube_keep_its_filters_too(tmp_path):
     ]
     with prepare(tmp_path, yaml.safe_dump(settings)).run() as node:
         assert read_total(view_as(node[Manager], "customer"), "paying", "paid") == 30
+
+
+@pytest.mark.slow
+def test_rules_of_the_whole_that_leave_a_part_open_are_named_or_applied(tmp_path):
+    settings = yaml.safe_load(MODEL.replace("{Drug: [drug]}", "{Drug: [drug], Maker: {levels: {clinic: maker}}}"))
+    own_clinic = {"Clinic.Clinic.clinic": {"user": "clinic"}}
+    settings["security"]["cube-rules"] = [
+        {"cube": "network", "groups": ["*"], "where": own_clinic},
+        {"cube": "network", "groups": ["customer"], "where": own_clinic},
+        {"cube": "network", "groups": ["eyes"], "where": {"kind": "eye"}},
+        *({"cube": part, "groups": ["customer", "eyes", "guest"]} for part in ("paying", "planning", "catalogue")),
+    ]
+    with collect_warnings() as warnings, prepare(tmp_path, yaml.safe_dump(settings)).run() as node:
+        assert sum("another level than Maker.Maker.clinic" in warning for warning in warnings) == 1
+        assert read_total(view_as(node[Manager], "guest"), "paying", "paid") == 30
+        assert not any("lifts that of" in warning for warning in warnings)
+        assert read_total(view_as(node[Manager], "customer", "eyes"), "paying", "paid") == 70
+    (lifted,) = [warning for warning in warnings if "lifts that of" in warning]
+    assert "groups: [eyes]} filters by no level of" in lifted
