@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from datetime import date
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -97,6 +98,16 @@ class OpenedModels:
         """Return the fields that the user has added to the model of a cube."""
         known = (*self._models.values(), *self._context.all(OPENED))  # a notebook has its model from the start
         return next((model.describe_own() for model in known if model.application.cube.name == cube), {})
+
+    def describe_doubts(self, fields: Mapping[str, Any], access: AccessCheck) -> dict[str, object]:
+        """Return those measures in the description of a cube that may be sums or averages. Empty without any."""
+        model = self.find_if_opened(fields["name"])
+        doubts = model.describe_doubts() if model else {}
+        seen = {name: doubts[name] for measure in fields["measures"] if (name := measure["name"]) in doubts}
+        if not seen:
+            return {}
+        may_switch = access.may("PATCH", f"{CUBES_PAGE}/{fields['name']}/application")
+        return {"doubts": {name: {**doubt, "may_switch": may_switch} for name, doubt in seen.items()}}
 
 
 def add_model_routes(

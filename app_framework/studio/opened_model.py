@@ -23,6 +23,7 @@ from app_framework.inference.opened.column_types import (
 )
 from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners
 from app_framework.inference.references import RejectedReference
+from app_framework.inference.roles import IN_DOUBT
 from app_framework.inference.saved_application import save_application
 from app_framework.inference.structure import change_references, declare_references, restructure
 from app_framework.olap import Cube, CubeQuery, Manager, QueryError
@@ -127,6 +128,18 @@ class OpenedModel:
         own = self._model.own
         names = self._built.own
         return {name: {"field": names[name], "body": describe_field(definition)} for name, definition in own.items()}
+
+    def describe_doubts(self) -> dict[str, dict[str, object]]:
+        """Return the measures that may as well be sums as averages, each with its aggregation and who chose that."""
+        doubts: dict[str, dict[str, object]] = {}
+        for path, reason in self._model.inferred.cube.reasons.items():
+            settings = self._built.fields.get(path)
+            if reason != IN_DOUBT or settings is None or path[-1] in self._model.own:
+                continue
+            if settings.aggregation in ("sum", "avg"):
+                is_chosen = "aggregation" in self._model.settings.get(self._identify(path), {})
+                doubts[path[-1]] = {"aggregation": settings.aggregation, "is_chosen": is_chosen}
+        return doubts
 
     def describe_conversions(self) -> list[dict[str, object]]:
         """Return the columns with corrected types, each with the expression that converts it in a query."""

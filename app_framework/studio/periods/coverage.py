@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 from app_framework._internal.text.relative_period import span_of
@@ -19,6 +20,8 @@ FILLED_MIN = 0.7
 """The share of a trend's periods that have rows. Working days are five of seven."""
 MISSING_DAYS_MAX = 15
 """The most days that the data may lack at the beginning of a period that another one is compared with."""
+STRAY_GAP_MIN = 31 * DAY
+"""The pause beyond which a few rows may have mistyped dates."""
 
 
 class DayRange(NamedTuple):
@@ -121,6 +124,36 @@ class Coverage:
     def describe(self) -> dict[str, object]:
         """Return the coverage as JSON."""
         return {**self.rows.describe(), "complete": self.complete.describe(), "grain": self.grain}
+
+
+def find_bulk(counts: Mapping[date, int]) -> DayRange:
+    """Return the days of all rows but a few that lie far from the others, as mistyped dates do.
+
+    >>> counts = {date(2024, 1, day): 5 for day in range(1, 31)} | {date(2042, 1, 9): 1}
+    >>> find_bulk(counts).describe()
+    {'from': '2024-01-01', 'to': '2024-01-30'}
+    """
+    days = sorted(counts)
+    total = sum(counts.values())
+    strays_max = max(min(total // 20, 10), total // 500)
+    if not strays_max:
+        return DayRange(days[0], days[-1])
+    first = _count_outer_days(days, counts, strays_max)
+    last = len(days) - 1 - _count_outer_days(days[::-1], counts, strays_max)
+    gaps = sorted(after - before for before, after in pairwise(days[first : last + 1]))
+    if not gaps:
+        return DayRange(days[0], days[-1])
+    pause_max = max(STRAY_GAP_MIN, 3 * gaps[len(gaps) * 19 // 20])
+    while first > 0 and days[first] - days[first - 1] <= pause_max:
+        first -= 1
+    while last < len(days) - 1 and days[last + 1] - days[last] <= pause_max:
+        last += 1
+    return DayRange(days[first], days[last])
+
+
+def _count_outer_days(days: Sequence[date], counts: Mapping[date, int], rows_max: int) -> int:
+    """Return the number of the first days that together have at most some rows."""
+    return bisect_right([*accumulate(counts[day] for day in days)], rows_max)
 
 
 def describe_gap(gaps: Sequence[DayRange], periods: Sequence[DayRange]) -> dict[str, object] | None:

@@ -6,7 +6,7 @@ import { cubeFor, lacksDays } from "../pivot/model/fields.js";
 import { writeDays, writerOf } from "../pivot/model/format.js";
 import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
-import { FUTURE_NOTE, askForPlan, describeEnd, describeGap } from "../pivot/period/plan.js";
+import { FUTURE_NOTE, askForPlan, describeEnd, describeGap, describeStrays } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
 
 // Returns the plan of the key figures of a layout in a period; null without a date.
@@ -88,7 +88,7 @@ const planAlike = (model, wanted, period, plan) => {
       const latest = lastPeriods ? { now: lastPeriods.isMissing ? null : readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}`, ...explainGap(lastPeriods.gap) } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size && !isCut ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
-    return { figures, days, end: data && describeEnd(plan, last), earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...moved] };
+    return { figures, days, end: data && describeEnd(plan, last), earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...describeStrays(plan), ...moved] };
   };
   return { queries, read };
 };

@@ -6,7 +6,18 @@ import { drawTrend } from "./trend.js";
 const TENTHS = { minimumFractionDigits: 1, maximumFractionDigits: 1, signDisplay: "exceptZero" };
 const [PERCENT, POINTS] = [{ ...TENTHS, style: "percent" }, TENTHS].map((options) => new Intl.NumberFormat(undefined, options));
 
-// A percentage changes by points. From -100 to 50 is +150%, and from 0 only the difference can be told.
+const FACTOR = new Intl.NumberFormat(undefined, { maximumSignificantDigits: 3 });
+const PERCENT_MAX = 10; // nobody can picture +45,000%
+
+// From -100 to 50 is +150%. From 0, or from a small number to a large one of the other sign, only the difference can be told.
+const writeChange = (difference, before, write) => {
+  const share = difference / Math.abs(before);
+  if (Math.abs(share) <= PERCENT_MAX) return PERCENT.format(share);
+  const factor = 1 + difference / before;
+  return Number(before) && factor > 0 ? `\u00d7${FACTOR.format(factor)}` : `${difference > 0 ? "+" : ""}${write(difference)}`;
+};
+
+// A percentage changes by points.
 const describeChange = ({ now, before, name, earlierName, reason, note }, field) => {
   if (reason) return [el("span", {}, reason)];
   const write = writerOf(field);
@@ -14,7 +25,7 @@ const describeChange = ({ now, before, name, earlierName, reason, note }, field)
   const difference = subtract(now, before);
   // Sums of floats differ in their last digits.
   const sign = write(now) === write(before) && Math.abs(difference) < Math.abs(before) * 1e-12 ? 0 : Math.sign(difference);
-  const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : Number(before) ? PERCENT.format(difference / Math.abs(before)) : `${sign > 0 ? "+" : ""}${write(difference)}`;
+  const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : writeChange(difference, before, write);
   const chip = el("strong", { class: `${["down", "flat", "up"][sign + 1]} ${["worse", "", "better"][(field.better === "lower" ? -sign : sign) + 1]}`.trim() }, sign ? text : "No change");
   const compared = name ? el("span", {}, `vs. ${write(before)} (${earlierName})`) : el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`);
   return [chip, " ", compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];

@@ -14,6 +14,7 @@ import { addressOfPath } from "../request.js";
 import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
 import { askAll } from "./batch.js";
 import { isHistoric, withFields } from "./cubes.js";
+import { drawDoubt } from "./doubt.js";
 import { askForTrend, planFigures, spanOf, withTrend } from "./figures.js";
 import { FilterBar } from "./filter_bar.js";
 import { KeyFigure } from "./key_figure.js";
@@ -135,10 +136,12 @@ const arrange = (place, parts, names, create) => {
   place.replaceChildren(...next.map(([, { element }]) => element));
   place.dataset.count = names.length;
 };
+// A sum leads the default figures, which could move a switched card away from under the pointer, or push another one out.
+const keepFigures = () => history.replaceState(null, "", writeState(state, { ...defaultsFor(state.define), measures: [] }));
 const createFigure = (name) => {
   const { caption, description } = cube.fields.get(name);
   const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, drawLabel(splitterOfCaptions(cube.fields)(caption)))];
-  return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), figure.element) };
+  return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), drawDoubt(cube, name, keepFigures), figure.element) };
 };
 const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(entryOf(state.where, level), member)));
 

@@ -8,7 +8,7 @@ import { LiveLoader } from "../overview/live.js";
 import { el } from "../pivot/dom.js";
 import { writeDays } from "../pivot/model/format.js";
 import { EMPTY } from "../pivot/model/layout.js";
-import { findOldestVersions } from "../pivot/period/plan.js";
+import { describeStrays, findOldestVersions } from "../pivot/period/plan.js";
 import { describeAway, describeMissing, listHints } from "../pivot/query/answer.js";
 import { RefusedError } from "../pivot/query/queries.js";
 import { drawSeriousWarnings } from "../warnings/serious.js";
@@ -20,7 +20,7 @@ const drawFigure = (figure) => {
   return el("div", { role: "group", "aria-label": caption }, el("p", { class: "figure-name", title: description }, caption), shown.element);
 };
 
-const describeScope = (cube, plan) => [plan?.data && `All time (${writeDays(spanOf(plan))})`, ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
+const describeScope = (cube, plan) => [plan?.data && `All time (${writeDays(spanOf(plan))})`, ...describeStrays(plan), ...describeDefaults(EMPTY, cube.fields)].filter(Boolean).join(" \u00b7 ");
 
 export class CubeFigures {
   /** @type {LiveLoader | null} */

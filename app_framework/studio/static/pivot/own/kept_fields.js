@@ -9,7 +9,7 @@ import { listViews } from "../views/views.js";
 import { deleteField, forgetMembers, renameMeasure } from "./changes.js";
 import { loadColumns } from "./columns.js";
 
-const CHANGING = ["dimensions", "measures", "dates", "other_dates", "own", "first", "overview"]; // the parts of a cube that follow its model
+const CHANGING = ["dimensions", "measures", "dates", "other_dates", "own", "first", "overview", "doubts"]; // the parts of a cube that follow its model
 
 const pageOf = (cube) => `/studio/cubes/${encodeURIComponent(cube.name)}`;
 const isSame = (one, other) => JSON.stringify(one) === JSON.stringify(other);

@@ -15,7 +15,7 @@ const AGGREGATIONS = { sum: "Sum", avg: "Average", closing: "Closing balance" };
 const PREFIXES = { sum: "", avg: "Average ", closing: "Closing " };
 
 // Returns the caption of a measure with another aggregation, so that a sum is not called "Average stock".
-const suggestCaption = ({ caption, aggregation }, wanted) => {
+export const suggestCaption = ({ caption, aggregation }, wanted) => {
   if (wanted === aggregation) return caption;
   const noun = PREFIXES[aggregation] ? caption.replace(new RegExp(`^${PREFIXES[aggregation]}(of )?`), "") : caption;
   if (noun.startsWith(PREFIXES[wanted])) return noun.replace(/^./u, (first) => first.toUpperCase());
