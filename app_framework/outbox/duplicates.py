@@ -42,29 +42,16 @@ class StreamReceipt:
 
 
 class StreamDuplicates:
-    """Knows which streams store the subjects of an application's receivers."""
+    """Looks up on which subject a stream has an event. The configuration cannot tell, because it may have changed."""
 
     def __init__(self, messenger: Messenger, properties: MessagingProperties) -> None:
         self._messenger = messenger
         self._lookup_s = min(LOOKUP_S, properties.durable.timeout.total_seconds() / 3)
-        self._subjects: dict[str, set[str]] = {}  # by type
-        for name, subject in properties.subjects.items():
-            for type_ in properties.forward[name]:
-                self._subjects.setdefault(type_, set()).add(subject)
-        self._streams: dict[str, str] = {}  # by subject, as of its last receipt
         self._silent_until_s: dict[str, float] = {}  # by stream
 
-    async def is_stored(self, receipt: StreamReceipt, subject: str, type_: str, event: str, *, is_retry: bool) -> bool:
+    async def is_stored(self, receipt: StreamReceipt, subject: str, event: str) -> bool:
         """Return whether a receiver surely has an event. In doubt, a second copy is better than none."""
-        self._streams[subject] = receipt.stream
-        if not receipt.is_duplicate:
-            return True
-        others = self._subjects.get(type_, set()) - {subject}
-        may_share = any(self._streams.get(other, receipt.stream) == receipt.stream for other in others)
-        if is_retry and not may_share:
-            return True
-        # A first attempt proves nothing either: one that was interrupted by a stop does not count.
-        return await self._find_subject(receipt, event) == subject
+        return not receipt.is_duplicate or await self._find_subject(receipt, event) == subject
 
     async def _find_subject(self, receipt: StreamReceipt, event: str) -> str | None:
         """Return the subject on which a stream has an event; None if it has removed the message, or does not tell."""

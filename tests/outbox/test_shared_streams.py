@@ -54,6 +54,23 @@ def test_each_subject_gets_one_copy_although_every_first_receipt_is_lost(
     assert list_billed(sqlite) == [1]
 
 
+@pytest.mark.promise
+def test_a_retry_reaches_its_subject_after_the_other_receiver_was_removed(sqlite: str, jetstream: JetStream) -> None:
+    alone = FORWARD | {
+        "messaging.forward": {"billing": ["orders.placed"]},
+        "messaging.subjects": {"billing": "to.billing"},
+    }
+    with make_runner(sqlite).properties(jetstream.settings | alone).run() as shop:
+        shop.call(shop[Orders].place(1))
+    query(sqlite, "UPDATE af_deliveries SET attempts = 1, error = NULL, due = created")
+    (event,) = query(sqlite, "SELECT DISTINCT event FROM af_deliveries")
+    add_stream(jetstream, "SHARED", "to.>")
+    jetstream.call(lambda client: client.request("to.shipping", b"{}", 30, headers={"Nats-Msg-Id": event}))
+    with make_runner(sqlite).properties(jetstream.settings | alone).run() as shop:
+        MessageTester(shop).wait_until_delivered()
+    assert count_stored(jetstream, "SHARED") == {"to.billing": 1, "to.shipping": 1}
+
+
 @pytest.mark.parametrize("attempts", [0, 1], ids=["stopped", "failed"])
 def test_a_waiting_event_that_the_stream_has_under_its_plain_id(
     sqlite: str, jetstream: JetStream, attempts: int
