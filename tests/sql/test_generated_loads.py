@@ -153,7 +153,8 @@ class Simulation:
             if not wait.is_admitted:
                 passed.append(wait)
             elif wait.ticket.reserve:
-                assert wait.is_second, "a first transaction has a reserved connection"
+                is_entitled = wait.is_second or (wait.borrower.is_after_commit and wait.ticket.reserve == 1)
+                assert is_entitled, "the first transaction of a request has a reserved connection"
             elif wait.borrower.is_after_commit:
                 assert not any(other.borrower.is_after_commit for other in passed)
             elif passed:
@@ -301,6 +302,31 @@ def test_an_overload_refuses_requests_and_loses_no_write_of_a_nesting_listener(s
     load = [(number / 100_000, partial(serve, [0.3, 0.1, 2.5])) for number in range(120)]
     Simulation(size, 2, timeout_s=4).run(load)
     assert size <= len(written) == len(committed) < len(load)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("depth", [1, 2])
+@pytest.mark.parametrize("size", [1, 10])
+def test_listeners_write_while_slow_reports_have_every_ordinary_connection(size: int, depth: int) -> None:
+    def listen(pool: Simulation) -> Steps:
+        yield from nest([1.0] * depth, pool, describe_task(is_after_commit=True))
+
+    reports = [(0.0, partial(nest, [1_000.0]))] * size
+    assert Simulation(size, 2).run([*reports, *[(1.0, listen)] * 20]) == 0
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("request_depth", "listener_depth"), [(1, 3), (3, 2)])
+def test_listeners_on_the_reserve_cause_no_deadlock(request_depth: int, listener_depth: int) -> None:
+    def serve(choices: random.Random, pool: Simulation) -> Steps:
+        yield from nest([choices.random() for _ in range(choices.randint(1, request_depth))], pool)
+        holds_s = [choices.random() for _ in range(choices.randint(1, listener_depth))]
+        yield from nest(holds_s, pool, describe_task(is_after_commit=True))
+
+    for seed in range(30):
+        choices = random.Random(seed)
+        load = [(choices.random(), partial(serve, choices)) for _ in range(20)]
+        assert Simulation(seed % 5 + 1, 2, timeout_s=1_000).run(load) == 0, f"seed {seed}"
 
 
 @pytest.mark.promise

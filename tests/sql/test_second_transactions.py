@@ -193,7 +193,7 @@ def test_a_chain_of_listeners_needs_one_connection_and_comes_before_waiting_requ
         await until(lambda: len(list_waiting()) == 8, timeout_s=BLOCKED_S)
         may_go_on.set()
 
-    settings = {"sql.pool-size": 1, "sql.pool-timeout": "1h"}
+    settings = {"sql.pool-size": 1, "sql.pool-reserve": 0, "sql.pool-timeout": "1h"}
     with serve(postgres_address, router, **settings) as (node, client), ThreadPoolExecutor(9) as clients:
         responses = [clients.submit(client.post, "/chain")]
         node.call(until(lambda: steps, timeout_s=BLOCKED_S))
