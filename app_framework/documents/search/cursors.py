@@ -22,21 +22,27 @@ class Cursor:
     Args:
         position: the values of the order and the id of the last document; empty before the first page.
         statistics: those that define the ranks of an order by relevance. Cursors of 0.9 have none.
-        has_gaps: whether the index lacked documents, which the page and all following ones would leave out.
+        has_gaps: whether the index lacked documents, which this page or an earlier one may have left out.
+        start: for a search, the log id of the replica that has last read it, and the last change that it needs there.
     """
 
     position: tuple[object, ...] = ()
     statistics: TextStatistics | None = None
     has_gaps: bool = False
+    start: tuple[str, int] | None = None
 
     def encode(self, query: DocumentQuery) -> str:
         """Return the text for a client."""
         content = [_hash_query(query), *self.position]
-        # Nodes of 0.9 refuse a cursor with a further element, which is better than continuing it wrongly.
+        extras: dict[str, object] = {}
         if self.has_gaps:
-            content.append({"gaps": True})
+            extras["gaps"] = True
         elif self.statistics is not None:
-            content.append({"statistics": [self.statistics.average_length, *self.statistics.weights]})
+            extras["statistics"] = [self.statistics.average_length, *self.statistics.weights]
+        if self.start is not None:
+            extras["start"] = self.start
+        if extras:
+            content.append(extras)
         text = json.dumps(content, separators=(",", ":"))
         return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
@@ -55,6 +61,7 @@ class Cursor:
             fingerprint, *position = json.loads(text)
             extras = position.pop() if isinstance(position[-1], dict) else {}
             statistics = _read_statistics(query, extras["statistics"]) if "statistics" in extras else None
+            start = _read_start(extras["start"]) if "start" in extras else None
             is_position = all(value is None or isinstance(value, str | float) for value in position)
             terms = len(query.order) or (query.search is not None)
             if fingerprint != _hash_query(query) or len(position) != 2 * terms + 1 or not is_position:
@@ -63,9 +70,22 @@ class Cursor:
             raise DocumentQueryError(
                 "cursor", "the cursor belongs to another query; repeat the query that returned it"
             ) from None
-        if extras.get("gaps"):
+        has_gaps = bool(extras.get("gaps"))
+        if has_gaps and not query.order:  # the ranks of the first page came from an incomplete index
             raise CursorExpiredError("the page before was stale, because the index for full text lacked documents")
-        return cls(tuple(position), statistics)
+        return cls(tuple(position), statistics, has_gaps, start)
+
+
+def _read_start(content: object) -> tuple[str, int]:
+    """Return the start of a cursor.
+
+    Raises:
+        ValueError: it is not a log id and a number.
+    """
+    match content:
+        case [str(log), int(number)] if number >= 0:
+            return log, number
+    raise ValueError
 
 
 def _read_statistics(query: DocumentQuery, numbers: Any) -> TextStatistics:

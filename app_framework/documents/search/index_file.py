@@ -163,9 +163,8 @@ class DocumentIndexes:
         is_missing = self._writer is None or not self._declared | self._requested <= complete
         return is_missing or len(complete) < len(self._indexes) or self._file.changes_after(self._position) > BEHIND_MAX
 
-    def wait_for_text(self, collection: str | None, timeout_s: float) -> None:
-        """Wait until the full text of a collection has all documents that are in the file now, or the time is over."""
-        end = self._file.end
+    def wait_for_text(self, collection: str | None, end: int, timeout_s: float) -> None:
+        """Wait until the full text of a collection has all documents up to a change, or the time is over."""
 
         def is_there() -> bool:
             found = IndexView(self._position, _map_by_name(self._indexes)).find(collection, TEXT)

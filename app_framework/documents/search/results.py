@@ -78,7 +78,7 @@ class DocumentAnswer:
         self.conflicted = 0
         """The number of documents that were left out because their conflict is open. It is known with the first one."""
         self.is_stale = False
-        """Whether the newest documents may be missing, because the index for full text is behind."""
+        """Whether this page or an earlier one may lack matches, because the index for full text was behind."""
         self.cursor: str | None = None
         """The cursor of the next page. It is known after the last document, and None if there is none."""
         self._query = query
@@ -103,13 +103,19 @@ class DocumentAnswer:
             self._connection = self._stack.enter_context(self._file.snapshot())
         else:
             if self._query.search is not None:
-                self._needed = self._file.end
+                self._needed = self._find_needed()
                 self._indexes.request(self._query.collection, [TEXT])
-                self._indexes.wait_for_text(self._query.collection, min(WAIT_S, self._query.timeout_s / 2))
+                wait_s = min(WAIT_S, self._query.timeout_s / 2)
+                self._indexes.wait_for_text(self._query.collection, self._needed, wait_s)
             self._connection, self._view = self._stack.enter_context(self._indexes.snapshot())
         self._stack.callback(self._connection.set_progress_handler, None, 0)
         self._connection.set_progress_handler(self._must_end, STEPS_BETWEEN_CHECKS)
         add_functions(self._connection)
+
+    def _find_needed(self) -> int:
+        """Return the last change before the search began. Later ones may be missing, so no page waits for them."""
+        log, number = self._after.start or ("", 0)
+        return min(number, self._file.end) if log == self._file.log else self._file.end
 
     def _must_end(self) -> bool:
         return self._is_closed or time.monotonic() > self._deadline_s
@@ -226,28 +232,29 @@ class DocumentAnswer:
         if query.search is None:
             return plan(self._connection, query, self._after.position, self._view)
         index = self._view.find(query.collection, TEXT) if self._view else None
-        end = int(self._connection.execute("SELECT value FROM meta WHERE name='end'").fetchone()[0])
         if self._view is None or index is None or not index.is_complete:
-            self.is_stale = has_gaps = True
+            has_gaps = True
         else:
-            self.is_stale = self._view.position < end
-            has_gaps = self.is_stale and self._has_documents_between(self._view.position, self._needed)
-        if has_gaps and self._after.position:
+            # A document that the index lacks may have changed again since the search began.
+            is_behind = self._file.gaps.count(self._view.position, self._needed) > 0
+            has_gaps = is_behind and self._has_documents_after(self._view.position)
+        if has_gaps and self._after.position and not query.order:
             raise TextIndexBehindError
+        self.is_stale = has_gaps or self._after.has_gaps
         if index is None:
             return None
-        self._after = replace(self._after, has_gaps=has_gaps)
+        self._after = replace(self._after, has_gaps=self.is_stale, start=(self._file.log, self._needed))
         ranking = None if query.order else self._continue_ranking(index, query.search)
         return plan_search(query, self._after.position, index, ranking)
 
-    def _has_documents_between(self, after: int, last: int) -> bool:
-        """Return whether a document of the query's collection had its last change in a part of the change log."""
+    def _has_documents_after(self, after: int) -> bool:
+        """Return whether a document of the query's collection had its last change after a place in the change log."""
         parameters = Parameters()
         bind = parameters.bind
         sql = (
             "SELECT 1 FROM log l CROSS JOIN documents d ON d.partition=l.partition AND d.key=l.key "
             f"AND d.sequence=l.sequence WHERE l.partition={PARTITION} AND l.sequence>{bind(after)} "
-            f"AND l.sequence<={bind(last)} AND d.body IS NOT NULL AND {in_collection(self._query, parameters)} LIMIT 1"
+            f"AND d.body IS NOT NULL AND {in_collection(self._query, parameters)} LIMIT 1"
         )
         return self._connection.execute(sql, parameters.values).fetchone() is not None
 

@@ -32,6 +32,7 @@ class Tickets:
         self.file = DatabaseFile.create(path, log=new_log_id("A"), is_durable=False)
         self.indexes = DocumentIndexes(self.file)
         self.indexes.declare({"Tickets": [TEXT, "Text"]})
+        self.is_stale = False  # of the last page
 
     def write(self, texts: Mapping[str, str | None], *, is_indexed: bool = True) -> None:
         changes = [
@@ -47,7 +48,9 @@ class Tickets:
         """Return the ids of a page, and its cursor."""
         parsed = DocumentQuery.parse({"collection": "Tickets", **query})
         with DocumentAnswer(self.file, parsed, indexes=self.indexes) as result:
-            return [json.loads(text)["@metadata"]["@id"] for text in result.texts()], result.cursor
+            ids = [json.loads(text)["@metadata"]["@id"] for text in result.texts()]
+            self.is_stale = result.is_stale
+            return ids, result.cursor
 
     def close(self) -> None:
         self.indexes.close()
@@ -130,9 +133,8 @@ def test_a_cursor_without_statistics_holds_until_ranks_move(tickets: Tickets) ->
         tickets.read(search="refund", cursor=released)
 
 
-@pytest.mark.parametrize("order", [[], ["@id"]])
-def test_an_index_that_lacks_documents_gives_no_short_list(tickets: Tickets, tmp_path: Path, order: list[str]) -> None:
-    query = {"search": "refund", "order": order, "limit": 2}
+def test_an_index_that_lacks_documents_gives_no_short_list_by_relevance(tickets: Tickets, tmp_path: Path) -> None:
+    query = {"search": "refund", "limit": 2}
     texts = {f"tickets/{number}": "refund" for number in range(1, 5)}
     tickets.write(texts)
     _, sound = tickets.read(**query)
@@ -142,15 +144,51 @@ def test_an_index_that_lacks_documents_gives_no_short_list(tickets: Tickets, tmp
             other.read(**query, cursor=sound)
 
     tickets.write({"users/1": "refund"}, is_indexed=False)
-    assert tickets.read(**query, cursor=sound) == (["tickets/3", "tickets/4"], None)
+    tickets.read(**query)
+    assert not tickets.is_stale
     tickets.write({"tickets/0": "refund"}, is_indexed=False)
-    with pytest.raises(TextIndexBehindError):
-        tickets.read(**query, cursor=sound)
+    assert tickets.read(**query, cursor=sound) == (["tickets/3", "tickets/4"], None)
     _, stale = tickets.read(**query)
     tickets.write({})
-    assert tickets.read(**query, cursor=sound) == (["tickets/3", "tickets/4"], None)
     with pytest.raises(CursorExpiredError):
         tickets.read(**query, cursor=stale)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("order", ["@id", "Text"])
+def test_an_ordered_search_goes_on_after_a_stale_page_and_stays_stale(
+    tickets: Tickets, tmp_path: Path, order: str
+) -> None:
+    query = {"search": "refund", "order": [order], "limit": 2}
+    texts = {f"tickets/{number}": "refund" for number in range(1, 7)}
+    tickets.write(texts)
+    with closing(Tickets(tmp_path / "b.db")) as behind:
+        behind.write(texts)
+        behind.write({"tickets/35": "refund"}, is_indexed=False)
+        tickets.write({"tickets/35": "refund"})
+        pages = []
+        cursor = None
+        for replica in (tickets, behind, tickets):
+            ids, cursor = replica.read(**query, **({"cursor": cursor} if cursor else {}))
+            pages.append(([id_.removeprefix("tickets/") for id_ in ids], replica.is_stale))
+    assert pages == [(["1", "2"], False), (["3", "4"], True), (["5", "6"], True)]
+
+
+@pytest.mark.parametrize("order", [[], ["@id"]])
+def test_writes_after_the_beginning_of_a_search_do_not_make_it_stale(
+    tickets: Tickets, monkeypatch: pytest.MonkeyPatch, order: list[str]
+) -> None:
+    query = {"search": "refund", "order": order, "limit": 1}
+    tickets.write({f"tickets/{number}": "refund" for number in range(3)})
+    monkeypatch.setattr(
+        tickets.indexes, "wait_for_text", lambda *_: tickets.write({"tickets/new": "refund"}, is_indexed=False)
+    )
+    _, cursor = tickets.read(**query)
+    while cursor and not tickets.is_stale:
+        _, cursor = tickets.read(**query, cursor=cursor)
+    assert not tickets.is_stale
+    tickets.read(**query)  # the index lacks a document that existed before, and that has changed again
+    assert tickets.is_stale
 
 
 @pytest.mark.parametrize(
