@@ -22,7 +22,6 @@ from app_framework.documents.storage.document import change_of
 from app_framework.documents.transactions import cluster_transactions
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import CompareExchange
-from app_framework.testing.virtual_time import until
 from tests.documents.nodes import Nodes, virtually
 from tests.documents.transactions.bank import following, open_bank, read_balances, set_balances
 
@@ -157,19 +156,21 @@ def test_a_backup_names_the_replica_for_which_it_could_not_wait(tmp_path: Path, 
     virtually(run)(tmp_path)
 
 
+@pytest.mark.promise
 @virtually
 async def test_a_backup_succeeds_while_a_transaction_waits_for_a_node_that_is_down(nodes: Nodes) -> None:
     """The restored database does what the original would do if that node stayed away."""
-    async with nodes.node("a") as a, nodes.node("b") as b, following(b):
+    async with nodes.node("a") as a, nodes.node("b") as b:
         await open_bank(a, b)
         nodes.network.split(["a"])
         nodes.inactive.add("a")
         await a["Bank"].write(set_balances(x=90, y=110))
-        await ClusterTransactions(a).execute("Bank", [], set_balances(y=90, z=120))
+        await ClusterTransactions(a).execute("Bank", [], set_balances(y=90, z=120, new=0))
         chain = Chain(nodes.folder)
         assert len(await chain.extend(b)) == 2
         assert "lacks changes on which its last cluster transactions build" in (await chain.restore(b, "Restored"))[-1]
-        await until(lambda: read_balances(b, "Restored") == [100, 90, 120])
+        assert read_balances(b, "Restored") == [100, 90, 120]
+        assert await DocumentBackups.check("Bank", chain.files, chain.content.facts) == []
 
 
 @pytest.mark.parametrize(
@@ -205,6 +206,7 @@ def test_a_torn_backup_of_an_earlier_release_is_restored_with_a_warning(tmp_path
             add_entries(path, entries, content, None)
             notes = await chain.restore(a, "Restored")
             assert [tear in note and "not of one moment" in note for note in notes] == [True] * bool(tear)
+            assert a["Restored"].read(receipt.key) is not None or order.startswith("documents log")
             await transactions.execute("Restored", [], set_balances(x=1))
             assert parse(a["Restored"].load("accounts/x").body) == {"Balance": 1}
 

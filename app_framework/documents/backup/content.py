@@ -21,7 +21,7 @@ from app_framework._internal.system.durability import set_synchronous
 from app_framework.backup.errors import DamagedSourceError, InvalidPositionError
 from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
-from app_framework.documents.backup.moment import describe_tear
+from app_framework.documents.backup.moment import complete_transactions, describe_tear
 from app_framework.documents.errors import OutdatedReplicaError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.model.restarts import Restarts
@@ -148,7 +148,13 @@ def add_entries(
 
 
 def read_documents(
-    files: Sequence[Path], path: Path, log: str, settings: DocumentDatabaseSettings, *, is_durable: bool = True
+    files: Sequence[Path],
+    path: Path,
+    log: str,
+    settings: DocumentDatabaseSettings,
+    *,
+    is_durable: bool = True,
+    is_check: bool = False,
 ) -> tuple[Mapping[str, bytes], str]:
     """Make the file of a new replica from backups.
 
@@ -158,6 +164,7 @@ def read_documents(
         log: the new log id.
         settings: the settings of the database.
         is_durable: whether to wait for the disk.
+        is_check: whether to leave out waiting cluster transactions, so that the counts are those of the backup.
 
     Returns:
         The entries for the consensus store, and how they contradict the file; see `describe_tear`.
@@ -181,7 +188,11 @@ def read_documents(
                 lines = (line for (chunk,) in source.execute("SELECT lines FROM changes ORDER BY number")
                          for line in chunk.splitlines(keepends=True))  # fmt: skip
                 file.apply(read_page(lines))
-        return entries, describe_tear(file, entries)
+        tear = describe_tear(file, entries)
+        if is_check:
+            return entries, tear
+        # The database does not exist yet, so no crash can leave it without these transactions.
+        return complete_transactions(file, entries), tear
     finally:
         file.close()
 

@@ -20,7 +20,7 @@ from app_framework.documents.replication.catch_up import catch_up
 from app_framework.documents.storage.database_file import DatabaseFile
 from app_framework.documents.transactions.compare_exchange import TRANSACTIONS, VALUES, TransactionLog, ValueBucket
 from app_framework.documents.transactions.holds import hold_transactions
-from app_framework.documents.transactions.replay import find_missing, list_unwritten, replay
+from app_framework.documents.transactions.replay import find_missing, list_unwritten, replay, replay_restored
 from app_framework.errors import ServiceUnavailableError
 
 AGREEMENT_S = 120.0
@@ -115,6 +115,13 @@ def describe_tear(file: DatabaseFile, entries: Mapping[str, bytes]) -> str:
         if find_missing(transaction, file):
             return "it lacks changes on which its last cluster transactions build"
     return ""
+
+
+def complete_transactions(file: DatabaseFile, entries: Mapping[str, bytes]) -> Mapping[str, bytes]:
+    """Write the documents that a restored file lacks of its cluster transactions, and return the entries for it."""
+    if _LOG not in entries:
+        return entries
+    return {**entries, _LOG: replay_restored(_read_log(entries), file).as_bytes()}
 
 
 def _read_log(entries: Mapping[str, bytes]) -> TransactionLog:

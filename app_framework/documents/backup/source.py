@@ -77,7 +77,7 @@ class DocumentBackups(BackupSource):
             notes.append(f"this backup of {name!r} does not include tasks; if it had any, create them again")
 
         def make_file(path: Path, log: str) -> Mapping[str, bytes]:
-            stored, tear = read_documents(files, path, log, settings)
+            stored, tear = read_documents(files, path, log, settings, is_check=bool(facts.get("isCheck")))
             if tear:
                 notes.append(
                     f"the backup of database {name!r} is not of one moment: {tear}. Check the data that cluster "
@@ -118,7 +118,7 @@ class DocumentBackups(BackupSource):
         functions = _make_placeholder_resolvers(facts)
         databases = open_scratch_databases(files[0].parent, functions)
         try:
-            await cls._try_restore(databases, name, files, facts)
+            await cls._try_restore(databases, name, files, {**facts, "isCheck": True})
             path = databases[name].file.path
         finally:
             await databases.close()

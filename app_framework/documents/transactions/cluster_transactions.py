@@ -61,8 +61,9 @@ from app_framework.documents.transactions.compare_exchange import (
     place_of,
     placed,
 )
-from app_framework.documents.transactions.holds import HOLD_S
+from app_framework.documents.transactions.holds import HOLD_S, expire_hold
 from app_framework.documents.transactions.replay import (
+    TAG,
     build_page,
     find_missing,
     read_unwritten_versions,
@@ -72,8 +73,6 @@ from app_framework.errors import ServiceUnavailableError
 
 _logger = logging.getLogger("app_framework.documents.cluster_transactions")
 
-TAG = "TX"
-"""The tag of transactions in change vectors."""
 ATTEMPTS_MAX = 100
 BACKOFF_S = 0.02
 RETRY_S = 1.0
@@ -461,15 +460,23 @@ class ClusterTransactions:
         while not self._databases.records:  # without a database, a lone node has no store
             await self._databases.registry.until(lambda: bool(self._databases.records))
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._follow())
+            group.create_task(self._follow(group))
             group.create_task(self._finish())
 
-    async def _follow(self) -> None:
-        async for change in follow_records(self._databases.store, TRANSACTIONS):
-            if change.value is not None:
-                id_ = change.key.removeprefix(f"{TRANSACTIONS}.")
-                self._pending[id_] = TransactionLog.from_bytes(change.value, change.revision)
-                await self._finish_pending()
+    async def _follow(self, group: asyncio.TaskGroup) -> None:
+        store = self._databases.store
+        holds: dict[str, str] = {}  # the last one of each database, by its id
+        async for change in follow_records(store, TRANSACTIONS):
+            id_ = change.key.removeprefix(f"{TRANSACTIONS}.")
+            if change.value is None:
+                holds.pop(id_, None)
+                continue
+            log = TransactionLog.from_bytes(change.value, change.revision)
+            if log.hold and log.hold != holds.get(id_):
+                holds[id_] = log.hold
+                group.create_task(expire_hold(store, id_, log.hold))
+            self._pending[id_] = log
+            await self._finish_pending()
 
     async def _finish(self) -> None:
         """Try again what was not possible at once, for example because the database was not open yet."""

@@ -12,8 +12,18 @@ from collections.abc import Awaitable, Callable
 
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.versions import Version
-from app_framework.documents.storage.database_file import ChangedDocument, DatabaseFile, Item, Page, Revision
+from app_framework.documents.storage.database_file import (
+    ChangedDocument,
+    DatabaseFile,
+    Item,
+    Page,
+    Revision,
+    new_log_id,
+)
 from app_framework.documents.transactions.compare_exchange import CountedTransaction, TransactionLog, WrittenDocument
+
+TAG = "TX"
+"""The tag of transactions in change vectors."""
 
 
 async def replay(
@@ -33,6 +43,22 @@ async def replay(
             return transaction
         await apply(build_page(transaction, file))
     return None
+
+
+def replay_restored(log: TransactionLog, file: DatabaseFile) -> TransactionLog:
+    """Write all transactions that a restored file lacks. No other replica exists, so they wait for nothing.
+
+    Returns:
+        The log for the consensus store. It has a new log id if the backup lacks earlier transactions.
+    """
+    for former, number in log.required.items():
+        if file.known[former] < number:
+            log = log.renamed(former, new_log_id(TAG), after=file.known[former])
+    for transaction in list_unwritten(log, file.known):
+        page = build_page(transaction, file)
+        with file.transaction():
+            file.apply(page)
+    return log
 
 
 def list_unwritten(log: TransactionLog, known: ChangeVector) -> list[CountedTransaction]:

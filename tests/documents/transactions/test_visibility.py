@@ -139,3 +139,16 @@ async def test_a_hold_delays_only_documents_and_not_for_long(nodes: Nodes) -> No
             for balance in (1, 2):
                 await transactions.execute("Bank", [], set_balances(x=balance))
                 assert HOLD_S <= now_s() - began_s < HOLD_S + 1
+
+
+@pytest.mark.promise
+@virtually
+async def test_a_hold_ends_although_no_request_waits_for_it(nodes: Nodes) -> None:
+    async with nodes.node("a") as a, following(a) as transactions:
+        await open_bank(a)
+        await transactions.execute("Bank", [], set_balances(x=0))
+        async with hold_transactions(a.store, a.record("Bank").id):
+            await asyncio.sleep(HOLD_S - 2)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(transactions.execute("Bank", [], set_balances(x=1)), 1)
+            await asyncio.wait_for(transactions.execute("Bank", [], set_balances(x=2)), 2)
