@@ -31,6 +31,8 @@ SLOWEST_SHOWN = 3
 """The number of components that are named when a start takes too long."""
 LATE_STOP_S = 0.5
 """The time to stop one component after the time of the whole stop is over."""
+SERVER_PHASE = 1000
+"""The phase of the web server."""
 
 
 class Lifecycle(ABC):
@@ -266,6 +268,23 @@ class LifecycleRunner:
     def adopt_started(self, name: str, started: Lifecycle) -> None:
         """Stop something that is not a component together with the components, in the order of its phase."""
         self._finalizers.append(_Finalizer(name, started.stop, self._phase_timeout_s, started.phase))
+
+    def adopt_delayed_calls(self, until_s: float) -> None:
+        """Let the stop wait for calls of `@after_commit` methods, while the components that they use still work.
+
+        Args:
+            until_s: the monotonic time at which all components should have stopped.
+        """
+
+        async def finish() -> None:
+            left_s = min(until_s - self._stop_timeout_s - time.monotonic(), self._phase_timeout_s)
+            await self._store.delayed_calls.finish(left_s if self._store.awaits_delayed_calls else 0, LATE_STOP_S / 2)
+
+        # Requests end with the web server, and handlers of messages with the last `Lifecycle` component.
+        for phase in (SERVER_PHASE - 0.5, -math.inf):
+            self._finalizers.append(
+                _Finalizer("a call after a commit", finish, self._phase_timeout_s + LATE_STOP_S, phase)
+            )
 
     def adopt_resources(self) -> None:
         """Let the stop close the resources of dependency-injector, after all components that may use them."""

@@ -46,6 +46,23 @@ class BackgroundTasks:
         self.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
 
+    async def finish(self, timeout_s: float, cancel_s: float) -> None:
+        """Wait for the tasks of the running event loop, also for new ones, and cancel those that take too long.
+
+        Args:
+            timeout_s: the time that they have.
+            cancel_s: the time that they then have to end.
+        """
+        loop = asyncio.get_running_loop()
+        until_s = loop.time() + timeout_s
+        while running := {task for task in tuple(self._running) if task.get_loop() is loop}:
+            await asyncio.wait(running, timeout=max(until_s - loop.time(), 0))  # a new task begins even without time
+            if loop.time() >= until_s:
+                for task in running:
+                    task.cancel()
+                await asyncio.wait(running, timeout=cancel_s)
+                return
+
     def __len__(self) -> int:
         return len(self._running)
 

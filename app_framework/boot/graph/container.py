@@ -13,6 +13,7 @@ from functools import cached_property, partial
 from logging import getLogger
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot.autowiring.parameters import Multiplicity, Parameter
 from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind, ProviderDefinition
 from app_framework.boot.graph.wiring import Binding, Wiring
@@ -89,6 +90,8 @@ class ComponentStore:
         absent: the names of the application's beans that have returned None.
         providers: the components that containers among the sources provide, by name.
         sources: those of these containers that exist, by name.
+        delayed_calls: the running calls of `@after_commit` methods, which may outlast their request.
+        awaits_delayed_calls: whether a stop waits for them.
     """
 
     def __init__(self, wiring: Wiring) -> None:
@@ -100,6 +103,8 @@ class ComponentStore:
             if isinstance(definition, ProviderDefinition)
         }
         self.sources: dict[str, RunningContainer] = {}
+        self.delayed_calls = BackgroundTasks("a unit of work")
+        self.awaits_delayed_calls = True
         self._components: dict[str, Any] = {}
         self._reported: set[str] = set()
 

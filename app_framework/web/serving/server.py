@@ -24,6 +24,7 @@ from app_framework._internal.listening import ALL_ADDRESSES
 from app_framework._internal.loopback import is_loopback
 from app_framework.boot import AddressBound, Environment, Events, Lifecycle, Ready
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.lifecycle import SERVER_PHASE
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.web import defaults
 from app_framework.web.application.paths import on_management_port
@@ -39,7 +40,7 @@ _logger = logging.getLogger("app_framework.web.server")  # the name that users c
 
 LOOPBACK = "127.0.0.1"
 MANAGEMENT_SECTION = "management.server"
-PHASE = 1000
+PHASE = SERVER_PHASE
 DRAIN_MARGIN_S = 2.0
 """Time that a stop needs beside waiting for requests: uvicorn's own interval, and cancelling what is left."""
 CANCEL_WAIT_S = 1.0

@@ -10,8 +10,8 @@ import pytest
 from fastapi import APIRouter, BackgroundTasks, HTTPException, WebSocket
 from starlette.responses import StreamingResponse
 
-from app_framework import after_commit, bean, component, on_event
-from app_framework.boot import Events
+from app_framework import Lifecycle, after_commit, bean, component, on_event
+from app_framework.boot import Events, Stopping
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired, WebApp
 
@@ -259,3 +259,60 @@ def test_a_test_can_open_a_request_scope(shop: ContextRunner, journal: Journal, 
     else:
         context.call(work())
         assert journal == ["at once", "commit", "confirm cup", "thank", "confirmed", "count"]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("listener_s", "settings", "is_awaited"),
+    [
+        (0.1, {}, True),
+        (60, {"app.lifecycle.timeout-per-phase": "100ms"}, False),
+        (60, {"server.shutdown": "immediate"}, False),
+    ],
+    ids=["in time", "too slow", "immediate"],
+)
+def test_a_stop_waits_for_calls_that_outlast_their_request_or_logs_each(
+    listener_s: float, settings: dict[str, str], is_awaited: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    journal = Journal()
+    is_stopping = asyncio.Event()
+    router = APIRouter()
+
+    @component
+    class Receipts(Lifecycle):
+        async def start(self) -> None:
+            pass
+
+        async def stop(self) -> None:
+            journal.append("stopped")
+
+        @on_event
+        def notice(self, event: Stopping) -> None:
+            is_stopping.set()
+
+        @after_commit
+        async def write(self) -> None:
+            await is_stopping.wait()
+            await asyncio.sleep(listener_s)
+            journal.append("written")
+
+        @after_commit
+        async def send(self) -> None:
+            journal.append("sent")
+
+    @router.post("/orders")
+    async def order() -> None:
+        await context[Receipts].write()
+        await context[Receipts].send()
+
+    runner = ContextRunner(sources=[Receipts, router]).only("web", "security")
+    with runner.properties({"server.enabled": False, "server.request-timeout": "200ms", **settings}).run() as context:
+        assert Client(context).post("/orders").status_code == 200
+    errors = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
+    if is_awaited:
+        assert (journal, errors) == (["written", "sent", "stopped"], [])
+    else:
+        interrupted, dropped = errors
+        assert "write was interrupted" in interrupted
+        assert "send was dropped" in dropped
+        assert journal == ["stopped"]
