@@ -43,7 +43,14 @@ from app_framework.olap.errors import (
 from app_framework.olap.execution.arrow import ArrowRows
 from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.partial.paths import Paths, WrongPathsError
-from app_framework.olap.partial.query import PartialAnswer, PartialAnswerError, PartialCuboid, PartialQuery, are_long
+from app_framework.olap.partial.query import (
+    PartialAnswer,
+    PartialAnswerError,
+    PartialCuboid,
+    PartialQuery,
+    PartialQueryError,
+    are_long,
+)
 
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
@@ -60,6 +67,7 @@ REPORT_ATTEMPTS = 3
 LARGE_BYTES = 1 << 20
 """Larger contributions are read in a thread, so that queries are served meanwhile."""
 QUERY_ERRORS = (INVALID_QUERY, UNKNOWN_MEASURE, UNKNOWN_LEVEL)
+UPGRADE_HINT = "Finish the upgrade of the cluster, or leave out what that release lacks."
 
 
 @dataclass(eq=False)
@@ -100,6 +108,12 @@ class QueryCubeContext:
     has_rules: bool = False  # whether cube rules decide what users may read
     is_restricted: bool = False  # whether some users may read only a part
     is_node_stopping: Callable[[], bool] = lambda: False  # whether its node has begun to stop
+    find_other_release: Callable[[str], str | None] = lambda _: None  # that of a node, if it is known to differ
+
+    def describe_node(self, node: str) -> str:
+        """Return the name of a node for a message, with its release if that may be the cause of a refusal."""
+        release = self.find_other_release(node)
+        return f"node {node!r}" if release is None else f"node {node!r} (release {release})"
 
 
 @dataclass(eq=False, repr=False)
@@ -288,6 +302,8 @@ class DataCubeClient:
                 if not task.done():
                     task.cancel()
                     await asyncio.gather(task, return_exceptions=True)
+                elif not task.cancelled():
+                    task.exception()  # it may have failed just as the caller was cancelled, which asyncio would log
 
     @contextmanager
     def _counted(self, id_: str) -> Iterator[asyncio.Future[None]]:
@@ -355,10 +371,20 @@ class DataCubeClient:
         if error.code == "TOO_LARGE":
             return PartTooLargeError(None, contribution.id.node, message=error.detail)
         if error.code in QUERY_ERRORS:
-            return QueryError.of([QueryProblem(error.code, "", f"node {contribution.id.node!r}: {error.detail}")])
+            text = f"{self.context.describe_node(contribution.id.node)}: {error.detail}"
+            return QueryError.of([QueryProblem(error.code, "", text)])
+        if error.code == PartialQueryError.code:
+            return self._explain_unreadable(contribution.id.node, error.detail)
         if error.code == "TIMEOUT":
             return DataCubeFailedError(contribution.id.node, error.detail, QueryTimeoutError(timeout_s))
         return DataCubeFailedError(contribution.id.node, error.detail, error if error.code in BUSY_CODES else None)
+
+    def _explain_unreadable(self, node: str, detail: str) -> DataCubeFailedError:
+        """Return the error for a request that a node cannot read. A replica with another release may be able to."""
+        text = f"{self.context.describe_node(node)} cannot read this request: {detail}"
+        if self.context.find_other_release(node) is not None:
+            text += f" {UPGRADE_HINT}"
+        return DataCubeFailedError(node, text, QueryError.of([QueryProblem(INVALID_QUERY, "", text)]))
 
     def __repr__(self) -> str:
         return f"<DataCubeClient of {self.context.name!r}>"

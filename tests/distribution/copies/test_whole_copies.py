@@ -15,8 +15,10 @@ from app_framework import Application
 from app_framework.client import AsyncCubes
 from app_framework.database import ResultTooLargeError
 from app_framework.distribution import Distribution
+from app_framework.distribution.copies import service
 from app_framework.errors import UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager
+from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.testing import NodeStartError, UnsettledError
 from tests.distribution.placement.placed_shop import (  # noqa: F401
     ORDERS,
@@ -371,3 +373,22 @@ def test_branches_are_compared_through_another_node(distribution, start):
     assert rows(b, levels=["@branch"], version=ask(a, levels=["@branch"])["versions"]) == compared
     distribution.kill(find_serving_node(c))
     assert rows(c, levels=["@branch"]) == compared
+
+
+def test_a_copy_of_another_release_is_named_when_no_other_one_knows_the_request(start, monkeypatch):
+    _, _, c = start()
+    older = {find_serving_node(c): "0.10.0"}
+    c[Distribution]._read_releases = lambda: older
+    read = service._read
+
+    async def refuse_if_older(copies, request, *, is_long):
+        if copies.node in older:
+            raise QueryError.of([QueryProblem("INVALID_QUERY", "novelty", "unknown field.")])
+        return await read(copies, request, is_long=is_long)
+
+    monkeypatch.setattr(service, "_read", refuse_if_older)
+    assert find_serving_node(c, levels=["region"]) not in older
+    older |= {"a": "0.10.0", "b": "0.10.0"}
+    response = c.client.post("/cubes/sales/query", json={"measures": ["revenue"], "limit": 3})
+    assert response.status_code == 400
+    assert "(release 0.10.0): unknown field" in response.text

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from dataclasses import replace
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -13,11 +15,15 @@ from app_framework.database.errors import OverloadedError, QueryTimeoutError
 from app_framework.distribution.discovery.required_data_cubes import node_left
 from app_framework.distribution.errors import DataNodeUnavailableError, OtherIncarnationError, PartTooLargeError
 from app_framework.distribution.limits import DistributionLimits
+from app_framework.distribution.protocol.contribution import DataCubeId
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.distribution.serving.data_cube_service import DataCubeService
 from app_framework.messaging import Call
 from app_framework.olap import Drillthrough
+from app_framework.olap.errors import QueryError
 from app_framework.olap.partial import PartialAnswer
+from app_framework.olap.partial.query import PartialQuery, PartialQueryError
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
 pytestmark = pytest.mark.slow
@@ -301,3 +307,37 @@ def test_what_is_too_large_to_travel_is_refused_before_it_has(spare_engines: Eng
         error = world.error(["middle"])
         assert isinstance(error, PartTooLargeError)
         assert "300,000 bytes" in str(error)
+
+
+def test_nodes_of_a_release_that_cannot_read_a_request_are_named_with_it(
+    world: QueryNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(data: bytes) -> None:
+        raise PartialQueryError("filter on 'region': unknown operator")
+
+    monkeypatch.setattr(PartialQuery, "parse", refuse)
+    client = world.cube._registry.client
+    client.context = replace(client.context, find_other_release=lambda node: "0.10.0")
+    error = world.error(["revenue.sum"])
+    assert isinstance(error, QueryError)
+    assert "(release 0.10.0) cannot read this request" in str(error)
+    assert "unknown operator" in str(error)
+
+
+@pytest.mark.promise
+def test_a_request_that_fails_while_its_caller_is_cancelled_leaves_no_error_in_the_log(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async def cancel_and_fail() -> None:
+        async def fail(*_: object) -> None:
+            caller.cancel()
+            raise ValueError("refused")
+
+        client = DataCubeClient(mock.Mock(), lambda _: None)
+        client._fetch = fail
+        caller = asyncio.create_task(client.send(DataCubeId("a", "sales"), "partial", b"", 1))
+        await asyncio.wait([caller])
+
+    asyncio.run(cancel_and_fail())
+    gc.collect()
+    assert "never retrieved" not in caplog.text
