@@ -52,6 +52,7 @@ class Whole:
     period: str  # of the budget
     extent: str
     is_budget_first: bool
+    is_declared: bool = True  # whether the parts name their calendar table
 
     def part(self, table):
         return f"{self.name}_{table}"
@@ -123,7 +124,7 @@ def _define_part(whole, table):
     kinds = ({"sum": "amount"}, {"count": "*"}, {"count_distinct": "person"})
     measures = dict(zip(MEASURES[table], kinds, strict=True))
     part = {"base": whole.part(table), "dimensions": {"Time": {"levels": levels}}, "measures": measures}
-    return part | {"calendars": ["days"]} if has_table else part
+    return part | {"calendars": ["days"]} if has_table and whole.is_declared else part
 
 
 def prepare(folder, wholes=WHOLES):

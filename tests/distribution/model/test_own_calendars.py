@@ -1,6 +1,7 @@
 """A cell of a whole has the value that the part of its measure gives under a filter on that one cell."""
 
 import random
+from dataclasses import replace
 from datetime import date, timedelta
 
 import pytest
@@ -185,6 +186,17 @@ def test_siblings_in_a_window_are_the_periods_that_begin_within_it(node, name):
     for cube, beside in ((whole.part("sales"), []), (name, ["target"])):
         cells = read_cells(node, cube, ["x", "y", "sold", *beside], ["year", whole.period], define=define, totals="all")
         assert all(x == (y if cell[1] else sold) for cell, (x, y, sold, *_) in cells.items())
+
+
+def test_under_a_rule_an_undeclared_calendar_reaches_added_cells_only_by_parts_of_the_date(tmp_path):
+    wholes = [replace(BY_NAME[name], is_declared=False) for name in ("f", "h")]
+    define = {"x": {"cumulative": "orders", "level": "date"}}
+    with prepare(tmp_path, wholes).run() as node:
+        (orders,) = read_cells(node, "f", ["orders"], group="south")[()]
+        assert read_cells(node, "f", ["x", "target"], ["year", "month"], "south", define=define)[2026, 2][0] == orders
+        assert read_cells(node, "h", ["x"], ["year", "quarter"], "south", define=define)
+        with pytest.raises(QueryError, match="name it in `calendars`"):
+            read_cells(node, "h", ["x", "target"], ["year", "quarter"], "south", define=define)
 
 
 OTHER_FILES = {
