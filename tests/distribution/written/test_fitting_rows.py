@@ -48,7 +48,7 @@ def test_a_table_with_another_key_or_type_does_not_follow_the_log(columns, key, 
         before = dict(store.values)
         table = with_whole_copy(Table("plans", columns=columns, key=key), PLACEMENT)
         with Database.open(tables=[table], inline=True) as database:
-            node = SmallNode(database, store, None)
+            node = SmallNode(database, store)
             await node.follower.follow()
             feed = LoggedTableFeed("plans", node.follower)
             feed.note_reading(None)
@@ -144,7 +144,7 @@ def test_rows_enter_the_log_only_within_its_limit_and_with_their_receipts():
             )
             core.submit_job(lambda cursor: core.writer.commit(cursor, [request]), 60).result()
             assert [len(list(check_local_copy(LocalCopy(database), limit))) for limit in (16, 15)] == [0, 1]
-            node = SmallNode(database, store, None)
+            node = SmallNode(database, store)
             await node.follower.follow()
             await node.follower.stop()
         log = RowLog(store)
@@ -160,7 +160,7 @@ def test_rows_enter_the_log_only_within_its_limit_and_with_their_receipts():
 @asynccontextmanager
 async def start_node(file, store, table, **options):
     with Database.open(file, tables=[table], inline=True, **options) as database:
-        node = SmallNode(database, store, None)
+        node = SmallNode(database, store)
         await node.follower.follow()
         yield node
         await node.follower.stop()
@@ -201,7 +201,7 @@ def test_an_empty_node_that_discards_a_table_takes_its_rows_from_the_log():
     async def main():
         await write_tagged_row(store := MemoryStore())
         with Database.open(tables=[PLANS], inline=True) as database:
-            node = SmallNode(database, store, None)
+            node = SmallNode(database, store)
             node.follower._admission._given_up.add("plans")
             await node.follower.follow()
             await node.follower.stop()
