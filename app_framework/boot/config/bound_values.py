@@ -73,6 +73,8 @@ def _list_parts(value: object, configured: ConfigValue | None) -> Mapping[str, o
 
 def _is_notation(written: object, value: object, shape: Shape | None) -> bool:
     """Return whether a written duration, size, number or path stands for a value. It is easier to recognize."""
+    if isinstance(value, Iterator):
+        return isinstance(written, list)
     if isinstance(written, bool) or not isinstance(written, str | int | float):
         return False
     with suppress(ValueError, ArithmeticError):
@@ -93,7 +95,7 @@ def read_fields(value: object) -> dict[str, object] | None:
         declared = {key_of(name, info): getattr(value, name) for name, info in type(value).model_fields.items()}
         return declared | (value.model_extra or {})
     if is_dataclass(value) and not isinstance(value, type):
-        return {kebab(field.name): getattr(value, field.name) for field in fields(value) if field.init}
+        return {kebab(field.name): getattr(value, field.name) for field in fields(value) if hasattr(value, field.name)}
     return None
 
 
@@ -115,6 +117,8 @@ def plain_output(value: object) -> object:
         return format_duration(value)
     if isinstance(value, bytes | bytearray):
         return str(text_of_bytes(bytes(value)))
+    if isinstance(value, Iterator):  # reading it would leave nothing for the application
+        return "<iterator>"
     if type(value) is float:  # JSON has no infinity
         return value
     try:

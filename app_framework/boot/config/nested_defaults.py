@@ -6,11 +6,14 @@ such object, and is replaced as a whole.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from copy import deepcopy
 from dataclasses import MISSING, fields, is_dataclass
 from typing import Any, Literal, get_args, get_origin
 
 from pydantic import BaseModel, Field, RootModel, ValidationError, create_model
+from pydantic.dataclasses import is_pydantic_dataclass
 from pydantic.fields import FieldInfo
 from pydantic_core import ErrorDetails
 
@@ -53,19 +56,50 @@ class NestedDefaults:
     def _change_default(self, default: Any, data: dict[str, Any], shape: Shape, place: KeyPath) -> object:
         """Return the input for a default object with some other values, or the changed object itself."""
         kind = type(default)
-        own = _read_own_values(default)
+        own = self._find_inputs(default)
         keys = _list_keys(kind)
         data = self._complete_fields(kind, data, place, own)
         kept = {name: value for name, value in own.items() if keys.get(name, name) not in data}
-        if not kept and kind in map(class_of, shape.models):
+        if not kept and [kind] == [*map(class_of, shape.models)]:
             return data
-        if not isinstance(default, BaseModel):  # as with `dataclasses.replace`
-            return {keys[name]: value for name, value in kept.items()} | data
+        if changed := self._list_changed_again(default, own, kept):
+            self.errors += [_describe_unkept((*place, keys.get(name, name)), kind) for name in changed]
+            return default
+        if _needs_input(kind):
+            return _write_input(kind, kept) | data
         try:
             return self._create(kind, data, kept)
         except ValidationError as error:
             self.errors += [{**detail, "loc": (*place, *detail["loc"])} for detail in error.errors(include_url=False)]
             return default
+
+    def _find_inputs(self, default: Any) -> dict[str, object]:
+        """Return the values with which a default object was created, without those that its class derives."""
+        inputs = _read_own_values(default)
+        if _has_hooks(type(default)):
+            for name in reversed(list(inputs)):  # derived fields usually come last
+                others = {other: value for other, value in inputs.items() if other != name}
+                if getattr(self._rebuild(type(default), others), name, MISSING) == inputs[name]:
+                    inputs = others
+        return inputs
+
+    def _list_changed_again(self, default: Any, inputs: Mapping[str, object], kept: Iterable[str]) -> list[str]:
+        """Return the kept fields whose finished values the class would change a second time."""
+        if not _has_hooks(type(default)):
+            return []
+        rebuilt = self._rebuild(type(default), inputs)
+        return [name for name in kept if getattr(rebuilt, name, MISSING) != inputs[name]]
+
+    def _rebuild(self, kind: Any, values: Mapping[str, object]) -> object:
+        """Return an object with some values of a default; None if its class refuses them."""
+        try:
+            if is_dataclass(kind):
+                return kind(**_copy_values(values))
+            if _needs_input(kind):
+                return self._validate(kind, _write_input(kind, values))
+            return self._create(kind, {}, values)
+        except Exception:  # the hooks of the class may fail in any way
+            return None
 
     def _complete_fields(
         self, kind: type, data: dict[str, Any], place: KeyPath, own: Mapping[str, object]
@@ -104,7 +138,8 @@ class NestedDefaults:
         These become the defaults of a subclass, because a validator may change or refuse its own result.
         """
         declared = fields_of(model)
-        defaults: dict[str, Any] = {name: _define_field(value) for name, value in kept.items() if name in declared}
+        copied = _copy_values(kept)
+        defaults: dict[str, Any] = {name: _define_field(value) for name, value in copied.items() if name in declared}
         extra = {name: value for name, value in kept.items() if name not in declared}
         with_defaults = create_model(model.__name__, __base__=model, __module__=model.__module__, **defaults)
         created = self._validate(with_defaults, extra | data)
@@ -134,6 +169,39 @@ def _call_factory(info: FieldInfo) -> object:
 def _define_field(value: object) -> tuple[object, object]:
     """Return a field for `create_model` that has a value as it is."""
     return Any, Field(default_factory=lambda: value, validate_default=False)
+
+
+def _has_hooks(kind: Any) -> bool:
+    """Return whether code of a class may change its fields after they were given."""
+    if is_dataclass(kind):
+        return hasattr(kind, "__post_init__") or is_pydantic_dataclass(kind)
+    return _needs_input(kind) or kind.model_post_init is not BaseModel.model_post_init
+
+
+def _needs_input(kind: Any) -> bool:
+    """Return whether a class needs its values as input. A model's own validators would run again on an object."""
+    if is_dataclass(kind):
+        return True
+    return any(validator.info.mode != "before" for validator in kind.__pydantic_decorators__.model_validators.values())
+
+
+def _write_input(kind: type, values: Mapping[str, object]) -> dict[str, object]:
+    keys = _list_keys(kind)
+    return {keys.get(name, name): value for name, value in _copy_values(values).items()}
+
+
+def _copy_values(values: Mapping[str, object]) -> dict[str, object]:
+    """Return values that a hook may change without changing the default."""
+    copied = dict(values)
+    for name, value in values.items():
+        with suppress(TypeError):  # a lock, for example
+            copied[name] = deepcopy(value)
+    return copied
+
+
+def _describe_unkept(place: KeyPath, kind: type) -> ErrorDetails:
+    reason = f"must be set too, because {kind.__name__} would change the value of its default a second time"
+    return {"type": "default_not_kept", "loc": place, "msg": reason, "input": None}
 
 
 def _is_section(value: object) -> bool:

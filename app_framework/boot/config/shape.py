@@ -126,6 +126,10 @@ class Shape:
         return not known or any(scalar is bool or get_origin(scalar) is Literal for scalar in known)
 
     @cached_property
+    def _has_secret_extras(self) -> bool:
+        return any(map(_has_secret_extras, self.models))
+
+    @cached_property
     def _spellings(self) -> Mapping[str, str]:
         names = {name: name for name in self.fields}
         for model in self.models:
@@ -149,6 +153,8 @@ class Shape:
         name = self.field_named(step)
         if name is not None:
             return self.fields[name]
+        if self._has_secret_extras:
+            return replace(ANYTHING, secret=True)
         return self.values or (ANYTHING if self.anything else None)
 
     def at(self, path: Iterable[str | int]) -> Shape | None:
@@ -265,12 +271,28 @@ def _find_secret_type(annotation: object) -> object:
     return next((_find_secret_type(base) for base in bases if _mentions_secret(base)), Any)
 
 
-def _mentions_secret(annotation: object) -> bool:
+def _mentions_secret(annotation: object, around: tuple[type, ...] = ()) -> bool:
     """Return whether a type is that of a secret, or of a collection with secrets."""
     kind = get_origin(annotation) or annotation
     if isinstance(kind, type) and issubclass(kind, Secret | SecretStr | SecretBytes):
         return True
-    return any(map(_mentions_secret, get_args(annotation)))
+    if isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields"):  # a `NamedTuple`
+        hints = {} if kind in around else _read_hints(kind)
+        return any(_mentions_secret(hint, (*around, kind)) for hint in hints.values())
+    return any(_mentions_secret(argument, around) for argument in get_args(annotation))
+
+
+def _has_secret_extras(model: type[BaseModel]) -> bool:
+    """Return whether a model takes the values of unknown keys for secrets."""
+    is_open = model.model_config.get("extra") == "allow"
+    return is_open and _mentions_secret(_read_hints(model).get("__pydantic_extra__"))
+
+
+def _read_hints(kind: type) -> dict[str, object]:
+    try:
+        return get_type_hints(kind)
+    except NameError:  # `bind` reports it
+        return {}
 
 
 def model_of(kind: Any) -> type[BaseModel]:

@@ -2,10 +2,11 @@
 
 import json
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import dataclass, field, is_dataclass, make_dataclass, replace
 from enum import Enum
 from random import Random
-from typing import Annotated, Literal
+from typing import Annotated, Literal, NamedTuple
 
 import pytest
 import yaml
@@ -13,6 +14,7 @@ from pydantic import (
     AfterValidator,
     BaseModel,
     BeforeValidator,
+    ConfigDict,
     Secret,
     SecretBytes,
     SecretStr,
@@ -161,11 +163,9 @@ class Gateway(BaseModel):
     low: int = Field(default=0, alias="lowest")
     high: int = 1
 
-    @model_validator(mode="after")
-    def check_range(self):
+    def model_post_init(self, context):
         if self.low > self.high:
             raise ValueError("low is above high")
-        return self
 
 
 class Cash(BaseModel):
@@ -230,6 +230,69 @@ def test_an_error_about_a_key_names_the_key(folder):
     assert "pay.fees: the key 'gbp' is not one of: EUR, USD" in problem
 
 
+class Server(BaseModel):
+    host: str = "a"
+    port: int = 1
+    url: str | None = None
+    paths: list[str] = []
+
+    @model_validator(mode="after")
+    def complete(self):
+        self.url = self.url or f"http://{self.host}:{self.port}"
+        self.paths.append("/api")
+        return self
+
+
+@dataclass
+class Timer:
+    name: str = ""
+    seconds: int = 2
+
+    def __post_init__(self):
+        self.seconds *= 1000
+
+
+class Mail(BaseModel):
+    retries: int = 1
+
+
+class Sms(Mail):
+    pass
+
+
+class Hooked(ConfigProperties, prefix="hooked"):
+    model_config = ConfigDict(validate_default=False)
+
+    server: Server = Server(port=80)
+    usual: Timer = Timer()
+    slow: Timer = Timer(seconds=5)
+    channel: Mail | Sms = Sms()
+    numbers: Iterable[int] = ()
+
+
+def test_what_the_hooks_of_a_class_derive_follows_the_set_keys(folder):
+    settings = {"server.host": "prod", "usual.name": "u", "channel.retries": 4, "numbers": [1, 2]}
+    environment = folder.load(models=[Hooked], properties={f"hooked.{key}": value for key, value in settings.items()})
+    assert environment.effective()["hooked.numbers"].value == [1, 2]
+    bound = environment.bind(Hooked)
+    assert (bound.server.url, bound.server.paths) == ("http://prod:80", ["/api"])
+    assert (bound.usual.seconds, bound.channel, list(bound.numbers)) == (2000, Sms(retries=4), [1, 2])
+
+
+def test_a_default_that_a_hook_would_change_twice_must_be_set(folder):
+    (problem,) = folder.problems(models=[Hooked], properties={"hooked.slow.name": "s"})
+    assert "hooked.slow.seconds must be set too, because Timer would change" in problem
+    assert folder.load(models=[Hooked], properties={"hooked.slow.seconds": 7}).bind(Hooked).slow.seconds == 7000
+
+
+class Account(NamedTuple):
+    word: SecretStr
+
+
+class Keys(BaseModel, extra="allow"):
+    __pydantic_extra__: dict[str, SecretStr]
+
+
 class Pin(Secret[int]):
     def _display(self):
         return str(self.get_secret_value())
@@ -254,6 +317,8 @@ class Seed(SecretBytes):
         (list[Seed], ["4711"]),
         (dict[str, Pin | bool], {"a": 4711}),
         (deque[Secret[str]], ["4711"]),
+        (Account, ["4711"]),
+        (Keys, {"a": "4711"}),
     ],
     ids=str,
 )

@@ -23,7 +23,13 @@ from shop.lazy import load_lazily
 dev = load_lazily("shop.dev")
 plugins = [dev, {"tools": load_lazily("tools")}]
 
+class Deferred:
+    def __getattr__(self, name): return getattr(__import__("tools"), name)
+
+tools = Deferred()
+
 class Holder:
+    deferred = tools
     module = dev
     def __init__(self): self.own = dev
 
