@@ -275,16 +275,20 @@ class LifecycleRunner:
         Args:
             until_s: the monotonic time at which all components should have stopped.
         """
+        calls = self._store.delayed_calls
+
+        async def wait() -> None:
+            left_s = min(until_s - self._stop_timeout_s - time.monotonic(), self._phase_timeout_s)
+            await calls.wait(left_s if self._store.awaits_delayed_calls else 0)
 
         async def finish() -> None:
-            left_s = min(until_s - self._stop_timeout_s - time.monotonic(), self._phase_timeout_s)
-            await self._store.delayed_calls.finish(left_s if self._store.awaits_delayed_calls else 0, LATE_STOP_S / 2)
+            await wait()
+            await calls.stop_within(LATE_STOP_S / 2)
 
-        # Requests end with the web server, and handlers of messages with the last `Lifecycle` component.
-        for phase in (SERVER_PHASE - 0.5, -math.inf):
-            self._finalizers.append(
-                _Finalizer("a call after a commit", finish, self._phase_timeout_s + LATE_STOP_S, phase)
-            )
+        # Requests end with the web server. Handlers of messages add calls until the last `Lifecycle` component stops.
+        timeout_s = self._phase_timeout_s + LATE_STOP_S
+        self._finalizers.append(_Finalizer("a call after a commit", wait, timeout_s, SERVER_PHASE - 0.5))
+        self._finalizers.append(_Finalizer("a call after a commit", finish, timeout_s))
 
     def adopt_resources(self) -> None:
         """Let the stop close the resources of dependency-injector, after all components that may use them."""

@@ -46,22 +46,20 @@ class BackgroundTasks:
         self.cancel()
         await asyncio.gather(*self._running, return_exceptions=True)
 
-    async def finish(self, timeout_s: float, cancel_s: float) -> None:
-        """Wait for the tasks of the running event loop, also for new ones, and cancel those that take too long.
+    async def wait(self, timeout_s: float) -> None:
+        """Wait for a limited time until the tasks have ended that exist now in the running event loop."""
+        if running := self._list_of_running_loop():
+            await asyncio.wait(running, timeout=max(timeout_s, 0))  # a new task begins even without time
 
-        Args:
-            timeout_s: the time that they have.
-            cancel_s: the time that they then have to end.
-        """
+    async def stop_within(self, timeout_s: float) -> None:
+        """Cancel the tasks of the running event loop, and wait for a limited time until they have ended."""
+        for task in self._list_of_running_loop():
+            task.cancel()
+        await self.wait(timeout_s)
+
+    def _list_of_running_loop(self) -> list[asyncio.Task[Any]]:
         loop = asyncio.get_running_loop()
-        until_s = loop.time() + timeout_s
-        while running := {task for task in tuple(self._running) if task.get_loop() is loop}:
-            await asyncio.wait(running, timeout=max(until_s - loop.time(), 0))  # a new task begins even without time
-            if loop.time() >= until_s:
-                for task in running:
-                    task.cancel()
-                await asyncio.wait(running, timeout=cancel_s)
-                return
+        return [task for task in tuple(self._running) if task.get_loop() is loop]
 
     def __len__(self) -> int:
         return len(self._running)
