@@ -81,7 +81,7 @@ AGAINST_LAWS = {
 
 AGAINST_PAIRS = {
     "A shifted measure": Mistake(Cuboid.divided_by, "shifts=self.count_shifts(key.level)", "shifts=0"),
-    "Ranks and best members": Mistake(reach.find_reach, "tuple(dict.fromkeys(found))", "()"),
+    "Ranks and best members": Mistake(reach.list_look_backs, "tuple(dict.fromkeys(found))", "()"),
     "A period after the last row": Mistake(TimePlanner._plan_calendar, "selected=tuple(selected)", "selected=()"),
     "A rule on another dimension": Mistake(ReadableRows.without_rule, "return self._whole", "return self"),
 }
