@@ -41,8 +41,8 @@ class ConnectionProperties(ConfigProperties):
     pool_reserve: int = Field(
         default=defaults.POOL_RESERVE,
         ge=0,
-        description="Number of further connections for second transactions that find the pool full, one for each "
-        "depth of nesting. With 0, `pool-size` is a strict maximum.",
+        description="Number of further connections for second transactions and `@after_commit` listeners that find "
+        "the pool full, one for each depth of nesting. With 0, `pool-size` is a strict maximum.",
     )
     pool_timeout: Duration = Field(
         default=timedelta(seconds=defaults.POOL_TIMEOUT_S),

@@ -36,7 +36,7 @@ router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
 class FoundDocuments(TypedDict):
     """Documents, and what is not among them."""
 
-    stale: Annotated[bool, about("Whether the newest documents may be missing.")]
+    stale: Annotated[bool, about("Whether this page of a search, or an earlier one, may lack matches.")]
     conflicted: Annotated[int, about("Hidden documents, because their conflict is open.")]
     results: list[Object]
     cursor: Annotated[str | None, about("For the next page; null if there is none.")]
