@@ -7,7 +7,7 @@ server:
 security:
   users:
     admin: {password: "${ADMIN_PASSWORD}", roles: [admin]}        # the hash from `af security hash`, or the password
-  doors:
+  access-rules:
     - {path: /actuator/prometheus, methods: [GET], role: reader}  # a scraper need not be an admin
 management:
   endpoints:

@@ -101,7 +101,8 @@ def _section(model: type[ConfigProperties]) -> str:
 def _properties(model: type[ConfigProperties], above: str) -> Iterator[Row]:
     for name, info in model.model_fields.items():
         key = f"{above}.{_key(name, info)}".lstrip(".")
-        below = list(_models_below(info.annotation, key))
+        is_deprecated = any(isinstance(mark, Deprecated) for mark in info.metadata)
+        below = [] if is_deprecated else list(_models_below(info.annotation, key))
         if not below or typing.get_origin(info.annotation) is dict:
             yield f"`{key}`", _type_of(info), _default_of(info), _description(info)
         for place, inner in below:
