@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 from threading import Lock
 from typing import TYPE_CHECKING
@@ -14,7 +15,7 @@ from app_framework.database.model.datatype import DataType
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import ChangedColumnError
-from app_framework.engines.translation import EngineTable, find_read_columns
+from app_framework.engines.translation import EngineQuery, EngineTable, find_read_columns, list_columns
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import TableSchema
@@ -42,7 +43,7 @@ class Catalog:
         self._open_table = open_table
         self._lock = Lock()
         self._known: KnownTables | None = None
-        self._version = 0
+        self._version: int | None = None
 
     @property
     def changed(self) -> Mapping[tuple[str, str], str]:
@@ -64,6 +65,11 @@ class Catalog:
                         _log.warning("%s", ChangedColumnError(self._engine.settings.name, *column, change))
             self._version = version
             return self._known
+
+    def expire(self) -> None:
+        """Let the next `read` ask the engine, also in the same version."""
+        with self._lock:
+            self._version = None
 
 
 class KnownTables:
@@ -94,8 +100,8 @@ class KnownTables:
         """Return whether the engine keeps the values of some columns unique."""
         return any(unique <= set(columns) for unique in self.tables[table].unique)
 
-    def translate(self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]) -> str:
-        """Return the engine's text for a query with some kinds of bound values, and tables that are sent with it.
+    def translate(self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]) -> EngineQuery:
+        """Return the engine's form of a query, still without its bound values. Tables may be sent with it.
 
         Raises:
             ChangedColumnError: it reads a changed column, whose values the node would convert to their former type.
@@ -105,12 +111,31 @@ class KnownTables:
             return self._translate_text(query, kinds)
         return self._translate(query, kinds, sent)
 
-    def _translate(self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]) -> str:
-        if self.changed:
-            read = find_read_columns(query, len(kinds), {**self._expected, **sent})
-            if column := min(read & self.changed.keys(), default=None):
-                raise ChangedColumnError(self._engine.settings.name, *column, self.changed[column])
-        return self._engine.translator.translate(query, kinds, {**self.tables, **sent})
+    def find_used(
+        self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]
+    ) -> set[tuple[str, str]]:
+        """Return the columns on which the result of a query depends. That takes about as long as its translation."""
+        return find_read_columns(query, len(kinds), {**self._expected, **sent})
+
+    def select(self, columns: Collection[tuple[str, str]]) -> Mapping[str, EngineTable]:
+        """Return the tables that have some columns, with only these."""
+        selected = {}
+        for name, table in self.tables.items():
+            if types := {column: kind for column, kind in table.columns.items() if (name, column) in columns}:
+                selected[name] = replace(table, columns=types)
+        return selected
+
+    def _translate(self, query: str | exp.Expr, kinds: tuple[str, ...], sent: Mapping[str, EngineTable]) -> EngineQuery:
+        if self.changed and (column := min(self.find_used(query, kinds, sent) & self.changed.keys(), default=None)):
+            raise ChangedColumnError(self._engine.settings.name, *column, self.changed[column])
+        named: set[tuple[str, str]] = set()
+
+        def note_columns(node: exp.Expr) -> None:
+            if node.parent is None:
+                named.update(list_columns(node))
+
+        text = self._engine.translator.translate(query, kinds, {**self.tables, **sent}, note_columns)
+        return EngineQuery(text, {}, self.select(named))
 
 
 def _describe_change(expected: DataType, present: str | None) -> str:

@@ -113,6 +113,7 @@ class ClickHouse(CellEngine):
                 values["zone"] = zone
             found = client.query_arrow(text, parameters=values, settings=self._fixed | limits)
             check_size(found.nbytes, find_transfer_limit())  # the server may not have counted them
+            self._check_types(query, duckdb_type)
             _check_texts(found)
             return _narrow_decimals(found)
 

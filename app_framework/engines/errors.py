@@ -52,6 +52,19 @@ class ChangedColumnError(EngineUnavailableError):
         super().__init__(f"engine {engine!r}: column {column!r} of table {table!r} {change}. {cure}")
 
 
+class StaleColumnsError(EngineUnavailableError):
+    """Raised when a statement has read columns with other types than those for which it was translated.
+
+    Attributes:
+        columns: their tables on this node, and their names.
+    """
+
+    def __init__(self, engine: str, columns: set[tuple[str, str]]) -> None:
+        table, column = min(columns)
+        super().__init__(f"engine {engine!r}: column {column!r} of table {table!r} has just been changed. Try again")
+        self.columns = columns
+
+
 class RowsReadError(UserError):
     """Raised when a query would read more rows of an engine than allowed."""
 

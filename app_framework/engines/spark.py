@@ -252,7 +252,9 @@ class Spark(CellEngine):
     def run(self, query: EngineQuery, timeout_s: float, time_zone: str) -> pa.Table:
         """Return the rows of a query, whose calendar is that of a time zone."""
         values = {name: _bind(value) for name, value in query.values.items()}
-        return self._ask(lambda it: _read_cells(it.sql(query.text, args=values)), timeout_s, time_zone)
+        found = self._ask(lambda it: _read_cells(it.sql(query.text, args=values)), timeout_s, time_zone)
+        self._check_types(query, duckdb_type)
+        return found
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""

@@ -15,11 +15,11 @@ from typing_extensions import override
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine, EngineSettings, NativeValue, Reading
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError
 from app_framework.engines.number_types import DIGITS_MAX
+from app_framework.engines.postgresql.column_check import identify_type, quote_table
 from app_framework.engines.postgresql.fragments import MARK, NumberForm, TextForm
 from app_framework.engines.postgresql.rules import RULES, TRANSLATOR, write_type
 from app_framework.engines.postgresql.transaction import Connections, Transaction
@@ -49,7 +49,7 @@ WITH RECURSIVE c AS (
 )
 SELECT CAST(attname AS text) AS name, CAST(typname AS text) AS type, format_type(type, digits) AS shown, digits,
   format_type(type, -1) AS plain, has_schema_privilege(typnamespace, 'USAGE') AS has_name, typtype = 'e' AS is_enum,
-  CAST(attcollation AS int8) AS collation, is_domain, is_readable
+  CAST(attcollation AS int8) AS collation, CAST(type AS int8) AS type_id, is_domain, is_readable
 FROM c JOIN pg_catalog.pg_type AS t ON t.oid = type WHERE typtype <> 'd' ORDER BY attnum"""
 _UNIQUE = f"""
 SELECT ARRAY(
@@ -107,7 +107,8 @@ class PostgreSQL(CellEngine):
         unique = tuple(frozenset(index["columns"]) for index in self._ask_catalog(_UNIQUE, name))
         numbers = [column["name"] for column in columns if column["type"] == "numeric" and column["is_readable"]]
         untyped = tuple(column for column in numbers if column not in types)
-        return EngineTable(name, types, forms=forms, unique=unique, untyped=untyped)
+        stored = {column["name"]: identify_type(column["type_id"], column["digits"]) for column in columns}
+        return EngineTable(name, types, forms=forms, unique=unique, untyped=untyped, _stored=stored)
 
     @override
     def _apply_types(self, table: EngineTable, declared: Mapping[str, str]) -> EngineTable:
@@ -120,7 +121,7 @@ class PostgreSQL(CellEngine):
     def _read_types(self, table: str) -> Mapping[str, str]:
         """Return the types, after a check for rights and policies. While the table is locked, queries make it."""
         with suppress(QueryTimeoutError):
-            self.run(EngineQuery(f"SELECT 1 FROM {_quote_table(table)} LIMIT 0", {}), PROBE_S, "UTC")
+            self.run(EngineQuery(f"SELECT 1 FROM {quote_table(table)} LIMIT 0", {}), PROBE_S, "UTC")
         return {
             column["name"]: column["shown"] + ("" if column["is_readable"] else " without the privilege SELECT")
             for column in self._ask_catalog(_COLUMNS, table)
@@ -130,7 +131,7 @@ class PostgreSQL(CellEngine):
         if len(split_table_name(table)) > 2:
             raise EngineUnavailableError(f"engine {self.settings.name!r}: write {table!r} as TABLE or SCHEMA.TABLE")
         try:
-            return [*self.run(EngineQuery(sql, {"table": _quote_table(table)}), CATALOG_S, "UTC").to_pylist()]
+            return [*self.run(EngineQuery(sql, {"table": quote_table(table)}), CATALOG_S, "UTC").to_pylist()]
         except QueryTimeoutError as error:
             raise EngineAwayError(self.settings.name, "it has not answered in time") from error
 
@@ -158,10 +159,6 @@ class PostgreSQL(CellEngine):
     @override
     def close(self) -> None:
         self._connections.close()
-
-
-def _quote_table(name: str) -> str:
-    return ".".join(map(quote, split_table_name(name)))
 
 
 def _choose_type(column: Mapping[str, Any]) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
@@ -13,10 +14,12 @@ import yaml
 from app_framework.boot import ApplicationContext, Status
 from app_framework.engines.errors import EngineUnavailableError
 from app_framework.engines.health import EngineHealth
+from app_framework.engines.rows import EngineRows
 from app_framework.errors import UserError
 from app_framework.olap import Drillthrough, Manager
+from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import ContextRunner
-from tests.engines.one_table import asked, runner
+from tests.engines.one_table import asked, over, runner
 from tests.engines.postgresql.databases import ForeignDatabase
 
 pytestmark = pytest.mark.slow
@@ -119,6 +122,64 @@ def test_a_drillthrough_is_refused_only_with_the_changed_column(
         assert [*rows] == [(2,)]
     with pytest.raises(EngineUnavailableError, match="column 'quantity'"):
         cube.drillthrough_sync(Drillthrough())
+
+
+@pytest.fixture
+def one_refresh(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stops the clock of `refresh`, in a version for which nothing is cached."""
+    monkeypatch.setattr(EngineRows, "version", time.time_ns())
+
+
+@pytest.mark.usefixtures("one_refresh")
+@pytest.mark.parametrize("migration", [migration for migration in MIGRATIONS if " TYPE " in migration])
+def test_a_new_type_is_refused_before_the_next_refresh(
+    database: ForeignDatabase, shop: ApplicationContext, migration: str
+) -> None:
+    table, _, column = migration.split()[:3]
+    for name in MIGRATIONS[migration]:
+        create_shop(database)
+        shop[Manager].cube("c").outside.catalog.expire()
+        assert asked(shop, fresh=True) == [(1,)]
+        database.execute(f"ALTER TABLE shop.{migration}")
+        with pytest.raises(EngineUnavailableError, match=f"column '{column}' of table '{table}' was int32"):
+            asked(shop, **QUERIES[name])
+
+
+@pytest.mark.usefixtures("one_refresh")
+def test_an_unused_new_type_refuses_nothing_before_the_next_refresh(
+    database: ForeignDatabase, shop: ApplicationContext
+) -> None:
+    create_shop(database)
+    assert asked(shop) == [(1,)]
+    database.execute("ALTER TABLE shop.lines ALTER quantity TYPE numeric(8, 2), ALTER status TYPE varchar(9)")
+    cube = shop[Manager].cube("c").readable(ReadablePart(({"status": "paid"},)))
+    with cube.drillthrough_sync(Drillthrough(columns=["price"])) as rows:
+        assert [*rows] == [(2,)]
+
+
+@pytest.mark.usefixtures("one_refresh")
+@pytest.mark.parametrize(
+    ("before", "after"), [("numeric(8, 2)", "numeric(10, 4)"), ("date", "timestamp"), ("real", "float8")]
+)
+def test_a_drillthrough_is_refused_before_the_next_refresh(database: ForeignDatabase, before: str, after: str) -> None:
+    database.execute(f"DROP TABLE IF EXISTS numbers; CREATE TABLE numbers (id int, v int, x {before})")
+    with over({"engine": "w/numbers"}, url=database.address, connections=1).run() as context:
+        database.execute(f"ALTER TABLE numbers ALTER x TYPE {after}")
+        with pytest.raises(EngineUnavailableError, match=r"column 'x' of table 'facts' was .* another type"):
+            context[Manager].cube("c").drillthrough_sync(Drillthrough())
+
+
+@pytest.mark.usefixtures("one_refresh")
+def test_a_new_collation_is_used_at_the_second_attempt(database: ForeignDatabase, shop: ApplicationContext) -> None:
+    create_shop(database)
+    assert asked(shop) == [(1,)]
+    database.execute("""
+        CREATE COLLATION shop.any_case (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+        ALTER TABLE shop.lines ALTER status TYPE text COLLATE shop.any_case;
+        INSERT INTO shop.lines (id, status) VALUES (2, 'PAID')""")
+    with pytest.raises(EngineUnavailableError, match="column 'status' of table 'lines' has just been changed"):
+        asked(shop, where={"status": "paid"})
+    assert asked(shop, where={"status": "paid"}) == [(1,)]
 
 
 def test_health_lists_a_changed_column_without_a_query(database: ForeignDatabase, shop: ApplicationContext) -> None:

@@ -22,6 +22,7 @@ from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError
 from app_framework.engines.health import EngineHealth
 from app_framework.engines.postgresql import transaction
+from app_framework.engines.rows import EngineRows
 from app_framework.engines.translation import EngineQuery
 from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.security.cube_rules import ReadablePart
@@ -140,6 +141,20 @@ def test_a_column_with_a_new_type_is_refused(database: ForeignDatabase) -> None:
         with pytest.raises(EngineUnavailableError, match=r"column 'v' of table 'facts' .* has another type"):
             asked(context, measures=["total"])
         assert asked(context) == [(3,)]
+
+
+def test_a_migration_that_the_snapshot_does_not_see_is_refused(
+    database: ForeignDatabase, address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(EngineRows, "version", 1)
+    database.execute("DROP VIEW slow; ALTER TABLE facts ADD exact numeric(5,2) DEFAULT 0.25")
+    with facts(address).run() as context, ThreadPoolExecutor() as pool, database.connect() as job:
+        job.execute("ALTER TABLE facts DROP v; ALTER TABLE facts RENAME exact TO v")  # which rewrites nothing
+        result = pool.submit(asked, context, measures=["total"])
+        wait_until(lambda: database.execute(WAITING))
+        job.commit()
+        with pytest.raises(EngineUnavailableError, match="column 'v' of table 'facts' was int32"):
+            result.result()
 
 
 def test_the_server_ends_a_statement_with_its_time(database: ForeignDatabase, address: str) -> None:
