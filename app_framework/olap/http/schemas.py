@@ -190,6 +190,9 @@ class CellSet(TypedDict):
     hints: NotRequired[
         Annotated[list[str], about("Sentences that keep a reader from misreading it, such as that it omits members.")]
     ]
+    hintCodes: NotRequired[
+        Annotated[list[dict[str, Any]], about("The `code` and the `parameters` of each hint, for translations.")]
+    ]
     leftOut: NotRequired[
         Annotated[
             dict[str, int],

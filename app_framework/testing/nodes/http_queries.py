@@ -12,6 +12,7 @@ import httpx
 
 from app_framework.client.errors import problem_error
 from app_framework.olap.cellset import CellColumn, CellSet
+from app_framework.olap.model.hint import read_hints
 
 
 def request_json(client: httpx.Client, method: str, path: str, body: object = None) -> Any:
@@ -45,7 +46,7 @@ def cell_set(document: Mapping[str, Any]) -> CellSet:
         missing=document.get("missing", ()),
         elapsed_ms=float(document["elapsed_ms"]),
     )
-    cells.hints = tuple(document.get("hints", ()))
+    cells.hints = read_hints(document.get("hints", ()), document.get("hintCodes"))
     return cells
 
 

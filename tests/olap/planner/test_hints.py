@@ -59,6 +59,8 @@ def test_a_top_list_by_a_balance_names_the_option_that_completes_it(cube):
         "Members without rows in a period are not shown, although 'mrr' and 'stock' may have a value for them."
         " To show them, add `all-members: [account]`."
     )
+    parameters = {"measures": ["mrr", "stock"], "levels": ["account"]}
+    assert cells.to_dict()["hintCodes"] == [{"code": "OMITTED_MEMBERS", "parameters": parameters}]
 
 
 @pytest.mark.parametrize(
