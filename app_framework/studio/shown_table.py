@@ -22,6 +22,8 @@ from app_framework.web.errors import InvalidBodyError, NotInWorkbookError, TooMa
 
 VALUES_MAX = 2_000_000
 """The most values in the JSON of a table. That is more than other bodies have, because it cannot come in parts."""
+CARD_VALUES_MAX = 250_000
+"""The same for a card of an embedded dashboard. No timeout ends the writing of a workbook, and viewers are many."""
 _TIMES = {"date": date.fromisoformat, "time": time.fromisoformat, "timestamp": datetime.fromisoformat}
 _NUMBERS = ("int", "decimal", "double", "float", "hugeint")
 
@@ -52,14 +54,12 @@ class ShownTable(RequestBody):
     heads: list[list[str]]
     rows: list[ShownRow]
     about: dict[str, str]
+    about_name: str = Field("about", max_length=1_000)
 
     @staticmethod
     @override
     def parse(body: bytes, /) -> object:
-        try:
-            return loads(body, VALUES_MAX)
-        except TooManyValuesError:
-            raise NotInWorkbookError(f"it has more than {VALUES_MAX:,} cells and names") from None
+        return _parse_table(body, VALUES_MAX)
 
     def to_workbook(self) -> bytes:
         """Return the workbook.
@@ -83,7 +83,24 @@ class ShownTable(RequestBody):
             ],
             [*self.about.items()],
             [row.depth for row in self.rows],
+            self.about_name,
         )
+
+
+class ShownCard(ShownTable):
+    """The table of a card that a viewer saves."""
+
+    @staticmethod
+    @override
+    def parse(body: bytes, /) -> object:
+        return _parse_table(body, CARD_VALUES_MAX)
+
+
+def _parse_table(body: bytes, values_max: int) -> object:
+    try:
+        return loads(body, values_max)
+    except TooManyValuesError:
+        raise NotInWorkbookError(f"it has more than {values_max:,} cells and names") from None
 
 
 def _choose_reader(column: ShownColumn) -> Callable[[object], object]:

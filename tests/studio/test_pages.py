@@ -145,13 +145,13 @@ def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
 
 @pytest.mark.slow
 def test_the_page_is_small(client: Client) -> None:
-    """With all files that its table waits for, at most 204 kB.
+    """With all files that its table waits for, at most 209 kB.
 
-    Vectors and branches need 7, labels 5, and the code for parts, gaps and embedded frames about 5.
+    Vectors and branches need 7, labels 5, translations 5, and the code for parts, gaps and embedded frames about 5.
     """
     page = client.get("/studio/cubes/sales")
     files = set(re.findall(r'(?:src|href)="(/assets/[^"]+)"', page.text))
-    assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 204_000
+    assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 209_000
 
 
 @pytest.mark.parametrize(

@@ -108,6 +108,7 @@ def workbook_of_table(
     rows: Sequence[tuple[bool, Sequence[object]]],
     about: Sequence[tuple[str, str]],
     depths: Sequence[int] = (),
+    about_name: str = "about",
 ) -> bytes:
     """Return a table that is laid out already as an xlsx file.
 
@@ -118,6 +119,7 @@ def workbook_of_table(
         rows: the values, and whether they are totals.
         about: what the second worksheet says, as names and texts.
         depths: the depth of each row in an outline, whose groups Excel can collapse.
+        about_name: the name of the second worksheet.
 
     Raises:
         NotInWorkbookError: a worksheet cannot contain the table.
@@ -130,7 +132,8 @@ def workbook_of_table(
         sheet = book.add_sheet(name, columns, [row for _, row in rows[:WIDTH_ROWS]], frozen=levels, heads=heads)
         for (is_total, row), depth in zip(rows, depths or [0] * len(rows), strict=True):
             sheet.write(row, bold=is_total, depth=depth)
-        book.add_texts("about", about)
+        is_free = _clean_sheet_name(about_name).casefold() not in ("cells", _clean_sheet_name(name).casefold())
+        book.add_texts(_clean_sheet_name(about_name) if is_free else "about", about)
     return book.content
 
 

@@ -34,5 +34,19 @@ await cubes.download("sales", { captions: { total: "Total" } }, "orders.csv");
 await cubes.download("sales", { measures: ["revenue"], levels: ["product"] }, "revenue.xlsx");
 cubes.follow("sales", { measures: ["revenue"] }, (result) => result.rows[0].revenue, { onError: (error) => error instanceof ProblemError && error.code })();
 
+const board = await cubes.embed(document.body, {
+  dashboard: "Sales",
+  locale: "de",
+  texts: { Revenue: "Umsatz", "{count} selected.": { one: "Einer.", other: "{count}." } },
+  formats: { revenue: "#,##0.00 €" },
+  period: { range: "last month", compare: null },
+  onSelect: (where) => board.update({ where }),
+});
+await board.update({ period: { from: "2026-01-01", to: "2026-03-31" }, where: { product: ["Tea"] }, controls: false, downloads: true, font: "serif" });
+// @ts-expect-error: no level of any cube
+board.update({ where: { prodcut: "Tea" } });
+// @ts-expect-error: misspelt
+board.update({ control: false });
+
 const untyped = await connect({ token: () => "token" }).query("any", { measures: ["x"], levels: ["y"], where: { z: 1 } });
 untyped.rows[0].y;

@@ -5,8 +5,9 @@ import { describeMissing, describePeriods, listHints } from "../pivot/query/answ
 import { describeFilters, describeTitle } from "./caption.js";
 import { loadColors } from "./colors.js";
 import { UndrawableError, buildFigure } from "./figure.js";
-import { CONFIG, escapeText, loadPlotly, plot } from "./library.js";
+import { escapeText, findConfig, loadPlotly, plot } from "./library.js";
 import { readSeries } from "./series.js";
+import { hasCatalogue, say } from "../pivot/model/language.js";
 
 const PICTURE = { width: 1200, height: 675, letters: 150 };
 const charts = new WeakMap(); // by their places
@@ -17,23 +18,24 @@ class Chart {
     this.title = el("strong");
     this.about = el("span");
     this.heading = el("p", { class: "chart-title" }, this.title, " ", this.about);
-    this.legend = el("ul", { class: "chart-legend", "aria-label": "Legend" });
+    this.legend = el("ul", { class: "chart-legend", "aria-label": say("Legend") });
     this.canvas = el("div", { "aria-hidden": "true" });
     this.picture = el("div", { class: "plot", role: "img" }, this.canvas);
     this.notes = el("p", { class: "chart-notes" });
     place.replaceChildren(this.heading, this.legend, this.picture, this.notes);
   }
 
-  async draw(kind, table, { cube, shown, hasTitle = true }) {
+  async draw(kind, table, { cube, shown, hasTitle = true, select = null }) {
+    this.select = select;
     const [{ layout, fields }, [answer]] = [table, shown.answers];
     const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...(table.grid.marks?.notes ?? [])].filter(Boolean);
     const filters = describeFilters(layout, fields); // the page names the periods above the chart
     const about = [...filters, ...describePeriods(answer)].join(" \u00b7 ");
-    const content = { kind, series: readSeries(kind, table), title: describeTitle(layout, fields), about, remarks };
+    const content = { kind, series: readSeries(kind, table, Boolean(select)), title: describeTitle(layout, fields), about, remarks };
     this.content = content;
     this.place.setAttribute("aria-busy", "true");
     [this.title.textContent, this.about.textContent, this.heading.hidden] = [content.title, filters.join(" \u00b7 "), !hasTitle];
-    this.picture.setAttribute("aria-label", `${CHARTS[kind]}: ${content.title}. The table has the same numbers.`);
+    this.picture.setAttribute("aria-label", say("{kind}: {title}. The table has the same numbers.", { kind: say(CHARTS[kind]), title: content.title }));
     try {
       const { levels, series } = content.series;
       const [colorOf] = await Promise.all([loadColors(cube, kind === "heat" ? [] : levels), loadPlotly()]);
@@ -45,7 +47,7 @@ class Chart {
       if (!(error instanceof UndrawableError) && window.Plotly) console.error(error);
       this.picture.hidden = true;
       this.legend.replaceChildren();
-      this.notes.textContent = error.message;
+      this.notes.textContent = hasCatalogue && !(error instanceof UndrawableError) ? say("The chart could not be loaded.") : error.message;
     }
     if (this.content === content) this.place.setAttribute("aria-busy", "false");
   }
@@ -64,6 +66,14 @@ class Chart {
     if (!this.place.clientWidth) return; // it is drawn when it appears
     const taken = [this.heading, this.legend, this.notes].reduce((sum, { offsetHeight }) => sum + offsetHeight, 0);
     await plot(this.canvas, buildFigure(kind, series, this.picture.clientWidth, this.place.clientHeight - taken - 1));
+    if (this.select && !this.isListening) this.#listen();
+  }
+
+  #listen() {
+    this.isListening = true;
+    this.canvas.on("plotly_hover", ({ points }) => this.picture.classList.toggle("pointing", Boolean(points[0].customdata)));
+    this.canvas.on("plotly_unhover", () => this.picture.classList.remove("pointing"));
+    this.canvas.on("plotly_click", ({ points }) => points[0].customdata && this.select(JSON.parse(points[0].customdata)));
   }
 
   // A picture leaves the page, so it has the title, the filters and the notes in it.
@@ -81,12 +91,13 @@ class Chart {
       margin: { ...layout.margin, l: 70, r: Math.max(32, layout.margin.r), b: 56, t: layout.margin.t + top + (kind === "heat" ? 50 : 0) },
       title: { text: escapeText(title), subtitle, font, x: 0.02, xanchor: "left", y: 1 - 28 / layout.height, yanchor: "top" },
     };
-    const figure = { data: [...data.map((trace) => ({ ...trace, showlegend: false })), ...keys], layout: whole, config: CONFIG };
+    const figure = { data: [...data.map((trace) => ({ ...trace, showlegend: false })), ...keys], layout: whole, config: findConfig() };
     return Plotly.toImage(figure, { format: "svg", width: layout.width, height: layout.height, imageDataOnly: true });
   }
 }
 
 // Draws a chart of a shown table into a place. `options` has the `cube`, what `answerOf` has returned as `shown`, and whether the chart `hasTitle`.
+// `select` gets the members of a clicked point.
 export const drawChart = (place, kind, table, options) => {
   if (!charts.has(place)) charts.set(place, new Chart(place));
   return charts.get(place).draw(kind, table, options);

@@ -4,6 +4,7 @@
 import { request } from "../request.js";
 
 const PALETTE = ["#3b7dd8", "#e07b1a", "#2a9d6f", "#c653a8", "#8a6fdf", "#1a9fb5", "#b08f12", "#d9556b", "#6b8e23", "#a9714b", "#5c7f99", "#5f6fe8"];
+const STANDARD = [...PALETTE];
 const MEMBERS_MAX = 1_000;
 export const [LOSS, NEUTRAL] = ["#d64545", "#8b96a5"];
 export let GAIN = PALETTE[0];
@@ -11,7 +12,8 @@ export let GAIN = PALETTE[0];
 const partsOf = (color) => [1, 3, 5].map((at) => parseInt(color.slice(at, at + 2), 16));
 
 // Makes a colour such as "#1b6b3a" the first one. Of the first four, the nearest hue leaves the palette, so that neighbours differ.
-export const useAccent = (accent) => {
+export const useAccent = (accent = STANDARD[0]) => {
+  Object.assign(PALETTE, STANDARD);
   const hueOf = (color) => (([red, green, blue]) => Math.atan2(Math.sqrt(3) * (green - blue), 2 * red - green - blue))(partsOf(color));
   const nearness = PALETTE.slice(0, 4).map((color) => Math.cos(hueOf(color) - hueOf(accent)));
   PALETTE[nearness.indexOf(Math.max(...nearness))] = PALETTE[0];

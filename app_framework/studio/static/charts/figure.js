@@ -4,6 +4,7 @@ import { shortenAll } from "../pivot/model/labels.js";
 import { GAIN, LOSS, NEUTRAL, colorAt, withAlpha } from "./colors.js";
 import { escapeText } from "./library.js";
 import { timeAxis, toAxisDate } from "./time_axis.js";
+import { locale, say } from "../pivot/model/language.js";
 
 const SCALE_RATIO_MAX = 5; // between the largest numbers of measures that share a panel
 const MARKERS_MAX = 40;
@@ -32,10 +33,17 @@ const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Ma
 const unitOf = ({ format }) => (format ?? "").replace(/[#0.,]+/, "#").replace(/^#$/, "");
 const titleOf = (text) => ({ text: escapeText(text), standoff: 8, font: { size: 12 } });
 
+// The letters of plotly.js for thousands and billions are English.
+const plainTicks = () => (locale ? { exponentformat: "none" } : {});
+
+// What a click on each point of a series selects.
+const selectionsOf = ({ names, membersOf }, series) => names.map((_, at) => JSON.stringify(membersOf(series, at)));
+const withSelections = (chart, series) => (chart.membersOf ? { customdata: selectionsOf(chart, series) } : {});
+
 const valueAxis = (field, values = []) => {
   const [before, after = ""] = unitOf(field).split("#").map(escapeText);
   const unit = (before + after).includes("%") ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
-  return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true };
+  return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true, ...plainTicks() };
 };
 
 // Returns labels of at most some letters. plotly.js would merge equal ones, so invisible spaces tell them apart. It
@@ -81,7 +89,7 @@ const splitIntoPanels = (kind, { series, levels }) => {
 
 const hoverTexts = ({ names, levels }, { name, field, exact, incomplete }) => {
   const write = writerOf(field);
-  return exact.map((value, at) => (value === null ? "" : [names[at] + (incomplete[at] ? " (incomplete)" : ""), levels.length ? name : "", `${field.caption}: ${write(value)}`].filter(Boolean).map(escapeText).join("<br>")));
+  return exact.map((value, at) => (value === null ? "" : [names[at] + (incomplete[at] ? ` ${say("(incomplete)")}` : ""), levels.length ? name : "", `${field.caption}: ${write(value)}`].filter(Boolean).map(escapeText).join("<br>")));
 };
 
 const lineTrace = (kind, series, isStacked) => {
@@ -139,8 +147,8 @@ const drawPanels = (kind, chart, width, least) => {
   const earlier = panels.flat().filter(isEarlier);
   if (!chart.levels.length) for (const each of panels.flat()) each.color = isShared ? colorAt(Math.max(0, series.findIndex(({ base }) => base.name === each.base.name))) : GAIN;
   const isStacked = (panel) => chart.levels.length > 0 && panel[0].addsUp && (kind === "stacked" || (kind === "area" && !earlier.length && panel.every(({ values }) => values.every((value) => value >= 0))));
-  const notes = kind === "stacked" && chart.levels.length ? panels.filter((panel) => !isStacked(panel)).map(([{ field }]) => `${field.caption} does not add up, so it is not stacked.`) : [];
-  if (earlier.length) notes.push(`${/line|area/.test(kind) ? "Dotted lines" : "Pale bars"} show the ${earlier[0].field.derived}.`);
+  const notes = kind === "stacked" && chart.levels.length ? panels.filter((panel) => !isStacked(panel)).map(([{ field }]) => say("{field} does not add up, so it is not stacked.", { field: field.caption })) : [];
+  if (earlier.length) notes.push(say(`${/line|area/.test(kind) ? "Dotted lines" : "Pale bars"} show the ${earlier[0].field.english}.`));
   const hasTitles = panels.length > 1;
   const widest = Math.max(...panels.map(({ length }) => length));
   const height = Math.max(least, isHorizontal ? chart.names.length * Math.max(BAR_PX, widest * 9) + 60 : panels.length * (PANEL_PX + GAP_PX) + 40);
@@ -164,14 +172,14 @@ const drawPanels = (kind, chart, width, least) => {
     const nticks = isHorizontal ? Math.max(2, Math.floor((size * width) / 110)) : Math.max(4, Math.floor((size * height) / 45));
     if (kind === "histogram") {
       layout[`xaxis${id}`] = { ...valueAxis(panel[0].field, all), anchor: `y${id}`, showgrid: false, zeroline: false, ...(hasTitles ? {} : { title: titleOf(caption) }) };
-      layout[`yaxis${id}`] = { ...valueAxis({}), anchor: `x${id}`, domain, nticks, title: titleOf("Count") };
-      return panel.map(({ name, values, color }) => ({ type: "histogram", name: escapeText(name), x: values.filter((each) => each !== null), xaxis: `x${id}`, yaxis: `y${id}`, marker: { color }, opacity: panel.length > 1 ? 0.6 : 1, hovertemplate: "%{x}<br>Count: %{y}<extra></extra>" }));
+      layout[`yaxis${id}`] = { ...valueAxis({}), anchor: `x${id}`, domain, nticks, title: titleOf(say("Count")) };
+      return panel.map(({ name, values, color }) => ({ type: "histogram", name: escapeText(name), x: values.filter((each) => each !== null), xaxis: `x${id}`, yaxis: `y${id}`, marker: { color }, opacity: panel.length > 1 ? 0.6 : 1, hovertemplate: `%{x}<br>${escapeText(say("Count"))}: %{y}<extra></extra>` }));
     }
     const room = isHorizontal ? (size * width) / 5 : (0.8 * (width - 70)) / chart.names.length / panel.length;
     const traces = panel.map((each, index) => ({
       ...(kind === "line" || kind === "area" ? lineTrace(kind, each, isStacked(panel)) : { ...barTrace(each, panel, isStacked(panel), room), offsetgroup: isStacked(panel) ? (isEarlier(each) ? "earlier" : "all") : String(index), alignmentgroup: String(at) }),
       ...(isHorizontal ? { orientation: "h" } : {}),
-      name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text",
+      name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text", ...withSelections(chart, each),
     }));
     layout[`${value}axis${id}`] = { ...valueAxis(panel[0].field, all), anchor: point, domain, nticks, ...(traces.some(({ text }) => text) ? { range: rangeWithLabels(all, isHorizontal ? 0.3 : 20 / (size * height)) } : {}) };
     return traces.flatMap((trace, index) => splitIncomplete(trace, panel[index])).flatMap(splitArea);
@@ -189,16 +197,16 @@ const drawPoints = (chart, width, height) => {
   const { series } = chart;
   const second = series.filter(({ field }) => field.name !== series[0].field.name);
   const pairs = second.length ? second.map((up) => [series.find(({ name, field }) => (name === up.name || !up.path.length) && field.name !== up.field.name), up]).filter(([across]) => across) : [series];
-  if (!pairs[0]?.[1]) throw new UndrawableError("A scatter plot needs two values, one for each axis.");
+  if (!pairs[0]?.[1]) throw new UndrawableError(say("A scatter plot needs two values, one for each axis."));
   const isByMember = second.length > 0 && chart.levels.length > 0;
   const captionOf = ({ name, field }) => (second.length ? field.caption : `${field.caption}: ${name}`);
   const data = pairs.map(([across, up]) => {
     const lines = [across, up].map((each) => each.exact.map(writerOf(each.field)).map((text) => `${captionOf(each)}: ${text}`));
     const hovertext = chart.names.map((name, at) => [name, isByMember ? up.name : "", lines[0][at], lines[1][at]].filter(Boolean).map(escapeText).join("<br>"));
-    return { type: "scatter", mode: "markers", name: escapeText(up.name), x: across.values, y: up.values, marker: { color: isByMember ? up.color : GAIN, size: chart.names.length > 300 ? 5 : 9, opacity: 0.75 }, hovertext, hoverinfo: "text" };
+    return { type: "scatter", mode: "markers", name: escapeText(up.name), x: across.values, y: up.values, marker: { color: isByMember ? up.color : GAIN, size: chart.names.length > 300 ? 5 : 9, opacity: 0.75 }, hovertext, hoverinfo: "text", ...withSelections(chart, isByMember ? up : { path: [] }) };
   });
   const [xaxis, yaxis] = pairs[0].slice(0, 2).map((each) => ({ ...valueAxis(each.field, each.values), title: titleOf(captionOf(each)) }));
-  const notes = !second.length && series.length > 2 ? [`Showing the first 2 of ${series.length} columns.`] : [];
+  const notes = !second.length && series.length > 2 ? [say("Showing the first 2 of {total} columns.", { total: series.length })] : [];
   return { data, layout: { ...baseLayout(width, Math.max(220, height)), xaxis, yaxis }, notes, legend: isByMember ? pairs.map(([, up]) => up) : [] };
 };
 
@@ -219,7 +227,8 @@ const drawHeat = (chart, width, least) => {
   const height = Math.max(least, Math.min(names.length, 60) * BAR_PX + 60);
   const trace = {
     type: "heatmap", x, y, z: byRow(series.map(({ values }) => values)), colorscale, ...(hasLosses ? { zmin: -most, zmax: most } : {}), xgap: isSmall ? 2 : 0, ygap: isSmall ? 2 : 0,
-    colorbar: { thickness: 10, outlinewidth: 0, lenmode: "pixels", len: Math.min(240, height - 50), y: 1, yanchor: "top", tickformat, tickprefix, ticksuffix },
+    colorbar: { thickness: 10, outlinewidth: 0, lenmode: "pixels", len: Math.min(240, height - 50), y: 1, yanchor: "top", tickformat, tickprefix, ticksuffix, ...plainTicks() },
+    ...(chart.membersOf ? { customdata: byRow(series.map((each) => selectionsOf(chart, each))) } : {}),
     hovertext: byRow(series.map((each) => hoverTexts(chart, each))), hoverinfo: "text", hoverongaps: false,
     ...(fits ? { text: texts.map((row) => row.map(escapeText)), texttemplate: "%{text}", textfont: { size: 11, color: "#17212e" } } : {}),
   };
@@ -229,8 +238,8 @@ const drawHeat = (chart, width, least) => {
 // Returns {data, layout, notes, legend} for what `readSeries` has read. Series of members have their `color` already. The figure is
 // higher than asked if its bars or panels need the room.
 export const buildFigure = (kind, chart, width, height) => {
-  if (!chart.series.length) throw new UndrawableError("There are no numbers to draw.");
-  if (kind === "histogram" && chart.names.length < 2) throw new UndrawableError("A histogram shows how a value is distributed over the rows. Add a field to Rows.");
+  if (!chart.series.length) throw new UndrawableError(say("There are no numbers to draw."));
+  if (kind === "histogram" && chart.names.length < 2) throw new UndrawableError(say("A histogram shows how a value is distributed over the rows. Add a field to Rows."));
   const figure = kind === "scatter" ? drawPoints(chart, width, height) : kind === "heat" ? drawHeat(chart, width, height) : drawPanels(kind, chart, width, height);
   const legend = [...new Map(figure.legend.map(({ name, color }) => [`${name} ${color}`, { name, color }])).values()];
   return { ...figure, legend, notes: [...chart.notes, ...figure.notes] };

@@ -1,5 +1,7 @@
 // Loads plotly.js, which the node serves from the Python package `plotly`, and sets it up for the Studio.
+import { findSigns } from "../pivot/model/format.js";
 import { addressOfPath } from "../request.js";
+import { cacheByLocale, hasCatalogue, locale, say } from "../pivot/model/language.js";
 
 const ADDRESS = "/assets/plotly.min.js";
 const STYLE_OF_MAPS = /^[0-9a-f]{64}$/;
@@ -21,7 +23,7 @@ const load = () => new Promise((resolve, reject) => {
     marker.remove();
     script.remove();
     loading = null;
-    return reject(new Error("The chart library could not be loaded. Reload the page, and check that the package plotly is installed on the node."));
+    return reject(new Error(hasCatalogue ? say("The chart could not be loaded.") : "The chart library could not be loaded. Reload the page, and check that the package plotly is installed on the node."));
   };
   script.addEventListener("load", finish);
   script.addEventListener("error", finish);
@@ -35,25 +37,29 @@ let loading = null;
 export const loadPlotly = () => (loading ??= afterPaint().then(load));
 
 const names = (count, options, dateOf) => {
-  const { format } = new Intl.DateTimeFormat(undefined, { timeZone: "UTC", ...options });
+  const { format } = new Intl.DateTimeFormat(locale, { timeZone: "UTC", ...options });
   return Array.from({ length: count }, (_, at) => format(dateOf(at)));
 };
 const months = (month) => names(12, { month }, (at) => Date.UTC(2023, at));
 const days = (weekday) => names(7, { weekday }, (at) => Date.UTC(2023, 0, 1 + at)); // from Sunday
-const signs = Object.fromEntries(new Intl.NumberFormat(undefined, { useGrouping: true }).formatToParts(12_345.5).map(({ type, value }) => [type, value]));
 const isMonthFirst = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" }).formatToParts(0)[0].type === "month";
-const format = {
-  months: months("long"), shortMonths: months("short"), days: days("long"), shortDays: days("short"), decimal: signs.decimal, thousands: signs.group ?? ",",
-  dayMonth: isMonthFirst ? "%b %-d" : "%-d %b", dayMonthYear: isMonthFirst ? "%b %-d, %Y" : "%-d %b %Y",
-};
+
+// Returns the pattern of plotly.js that writes a day and its month as the chosen locale does.
+export const findDayPattern = (options = {}) => new Intl.DateTimeFormat(locale, { month: "short", day: "numeric", ...options }).formatToParts(0)
+  .map(({ type, value }) => ({ day: "%-d", month: /^\d+$/.test(value) ? "%-m" : "%b", year: "%Y" })[type] ?? value).join("");
+
+const findFormat = () => ({
+  months: months("long"), shortMonths: months("short"), days: days("long"), shortDays: days("short"), decimal: findSigns().decimal, thousands: findSigns().group,
+  dayMonth: locale ? findDayPattern() : isMonthFirst ? "%b %-d" : "%-d %b", dayMonthYear: locale ? findDayPattern({ year: "numeric" }) : isMonthFirst ? "%b %-d, %Y" : "%-d %b %Y",
+});
 
 // The axes speak the reader's language.
-export const CONFIG = { displayModeBar: false, showTips: false, showAxisDragHandles: false, doubleClick: "reset", locale: "reader", locales: { reader: { format } } };
+export const findConfig = cacheByLocale(() => ({ displayModeBar: false, showTips: false, showAxisDragHandles: false, doubleClick: "reset", locale: "reader", locales: { reader: { format: findFormat() } } }));
 
 // Draws a figure into an element. The drawing scales with the element when it is printed.
 export const plot = async (element, { data, layout }) => {
   const Plotly = await loadPlotly();
-  await Plotly.react(element, data, layout, CONFIG);
+  await Plotly.react(element, data, layout, findConfig());
   for (const layer of element.querySelectorAll(".main-svg")) layer.setAttribute("viewBox", `0 0 ${layout.width} ${layout.height}`);
 };
 

@@ -3,6 +3,7 @@ import { addsUp } from "../pivot/model/fields.js";
 import { isNumeric, writerOf } from "../pivot/model/format.js";
 import { nameOfTop } from "../pivot/model/layout.js";
 import { findGaps, findTime } from "./time_axis.js";
+import { say } from "../pivot/model/language.js";
 
 const SERIES_MAX = 12;
 const PANELS_MAX = 8;
@@ -10,11 +11,10 @@ const HEAT_COLUMNS_MAX = 500;
 // The most points of a chart: [along time, otherwise].
 const POINTS_MAX = { line: [100_000, 5_000], area: [100_000, 5_000], bar: [4_000, 400], stacked: [4_000, 400], horizontal: [100, 100], heat: [4_000, 200], scatter: [5_000, 5_000], histogram: [Infinity, Infinity] };
 
-const count = (number) => number.toLocaleString();
 const captionOf = (levels) => levels.map(({ caption }) => caption).join(" \u203a ");
 const namerOf = (levels) => {
   const writers = levels.map(writerOf);
-  return (path) => path.map((member, at) => writers[at](member) || "(empty)").join(" \u203a ");
+  return (path) => path.map((member, at) => writers[at](member) || say("(empty)")).join(" \u203a ");
 };
 
 // Decides which levels run along the axis, as positions among those of the rows and columns. The others tell the series apart.
@@ -64,10 +64,10 @@ const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);
   if (!cut.length) return [];
   const by = fields.get(layout.sort?.by ?? "");
-  const which = `${nameOfTop(layout.sort)} ${layout.top}${by ? ` by ${by.caption}` : ""}${layout.rows.length > 1 ? " in each group" : ""}.`;
+  const which = say(`${nameOfTop(layout.sort)} {count}${by ? " by {field}" : ""}${layout.rows.length > 1 ? " in each group" : ""}.`, { count: layout.top, field: by?.caption });
   const field = fields.get(layout.values[measure]);
   const rest = cut.length === 1 && cut[0].others ? grid.value(cut[0].others, { member: grid.columns, measure }) ?? null : null;
-  return [`${which} Others${rest === null ? "" : ` (${field.caption}: ${writerOf(field)(rest)})`} are not shown.`];
+  return [`${which} ${rest === null ? say("Others are not shown.") : say("Others ({field}: {value}) are not shown.", { field: field.caption, value: writerOf(field)(rest) })}`];
 };
 
 const keepPoints = (all, kind, axis, levels, notes) => {
@@ -75,13 +75,13 @@ const keepPoints = (all, kind, axis, levels, notes) => {
   if (axis.dateOf) {
     for (const point of all) point.date = axis.dateOf(point.path);
     points = all.filter(({ date }) => Math.abs(date) < 2.5e14).sort((a, b) => a.date - b.date); // an axis ends with the year 9999
-    if (points.length < all.length) notes.push("Rows without a valid date are not shown.");
+    if (points.length < all.length) notes.push(say("Rows without a valid date are not shown."));
   }
   const isChronological = Boolean(axis.dateOf);
   const most = POINTS_MAX[kind][isChronological || (kind === "heat" && findTime(levels)) ? 0 : 1];
   if (points.length <= most) return points;
   const keepsLast = isChronological || (axis.isInOrder && findTime(levels)?.places.includes(0));
-  notes.push(`Showing the ${keepsLast ? "latest" : "first"} ${count(most)} of ${count(points.length)} rows.`);
+  notes.push(say(`Showing the ${keepsLast ? "latest" : "first"} {count} of {total} rows.`, { count: most, total: points.length }));
   return keepsLast ? points.slice(-most) : points.slice(0, most);
 };
 
@@ -90,14 +90,14 @@ const keepGroups = (groups, kind, levels, notes) => {
   if (groups.length <= most) return groups;
   const isTime = Boolean(findTime(levels));
   const kept = new Set(isTime ? groups.slice(-most) : groups.toSorted((a, b) => b.size - a.size).slice(0, most));
-  notes.push(`Showing the ${most} ${isTime ? "latest" : "largest"} of ${count(groups.length)} values of ${captionOf(levels)}.`);
+  notes.push(say(`Showing the {count} ${isTime ? "latest" : "largest"} of {total} values of {levels}.`, { count: most, total: groups.length, levels: captionOf(levels) }));
   return groups.filter((group) => kept.has(group));
 };
 
 // Returns {axis, names, dates, numbers, levels, series, notes}. `axis` is the caption of the axis, `names` has the name of each point,
 // and `dates` or `numbers` its place on a continuous axis. `levels` tell the series apart: {name, path, field, base, exact, incomplete, values, addsUp}.
-// `base` is the measure whose earlier numbers a series has, or its own field.
-export const readSeries = (kind, table) => {
+// `base` is the measure whose earlier numbers a series has, or its own field. If the chart `isSelectable`, `membersOf(series, point)` returns members by level.
+export const readSeries = (kind, table, isSelectable = false) => {
   const { layout, fields } = table;
   const rows = table.rows.filter(({ row, isMore, isOpen }) => !isMore && !isOpen && (row.depth || !layout.rows.length)).map(({ row }) => row);
   const comparisons = layout.values.map((name) => fields.get(name).comparison);
@@ -114,7 +114,7 @@ export const readSeries = (kind, table) => {
 
   const notes = measures.length ? describeTop(table, measures[0]) : [];
   const left = layout.values.filter((_, at) => !measures.includes(at) && (!comparisons[at] || comparisons[at] === "before")).map((name) => fields.get(name).caption);
-  if (left.length) notes.push(`Not shown: ${left.join("; ")}.`);
+  if (left.length) notes.push(say("Not shown: {values}.", { values: left.join("; ") }));
   const [found, groups] = collect(table, rows, columns, axis.places, others);
   const filled = keepPoints(found, kind, axis, along, notes);
   const gaps = axis.dateOf && /line|area/.test(kind) ? findGaps(filled.map(({ date }) => date), along.at(-1)) : [];
@@ -130,9 +130,11 @@ export const readSeries = (kind, table) => {
   });
   const nameOfPoint = namerOf(along);
   const isLinear = !axis.dateOf && /line|area/.test(kind) && along.length === 1 && isNumeric(along[0].type) && !along[0].part && !layout.sort && points.every(({ path }) => path[0] !== null);
+  const pair = (named, path) => path.map((member, at) => [named[at].name, member]).filter(([, member]) => member !== undefined);
   return {
+    ...(isSelectable ? { membersOf: ({ path }, at) => Object.fromEntries([...pair(along, points[at].path), ...pair(levels, path)]) } : {}),
     axis: captionOf(along),
-    names: points.map(({ path }) => nameOfPoint(path) || "All"),
+    names: points.map(({ path }) => nameOfPoint(path) || say("All")),
     dates: axis.dateOf ? points.map(({ date }) => date) : null,
     numbers: isLinear ? points.map(({ path }) => Number(path[0])) : null,
     levels,

@@ -1,4 +1,6 @@
 // Finds the dates that members stand for, and the axis that spaces them in proportion to time.
+import { escapeText, findDayPattern } from "./library.js";
+import { locale, say } from "../pivot/model/language.js";
 
 const DAY_MS = 86_400_000;
 const MONTH_NAMES = ["January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December"];
@@ -71,9 +73,9 @@ export const toAxisDate = (date) => new Date(date).toISOString().replace(/(T00:0
 export const timeAxis = (dates, ticks) => {
   const [unit, days] = [unitOf(dates), (dates.at(-1) - dates[0]) / DAY_MS];
   if (unit === "time") return { type: "date", nticks: ticks };
-  if (unit === "day" && areWeekly(dates) && days) return { type: "date", tick0: toAxisDate(dates[0]), dtick: Math.ceil(days / 7 / ticks) * 7 * DAY_MS, tickformat: "%b %-d\n%Y" };
+  if (unit === "day" && areWeekly(dates) && days) return { type: "date", tick0: toAxisDate(dates[0]), dtick: Math.ceil(days / 7 / ticks) * 7 * DAY_MS, tickformat: `${locale ? findDayPattern() : "%b %-d"}\n%Y` };
   if (unit === "day") return { type: "date", ...(days < ticks ? { dtick: DAY_MS } : { nticks: ticks }) };
   const least = Math.max({ month: 1, quarter: 3, year: 12 }[unit], days / 30.4 / ticks);
   const months = [1, 2, 3, 6].find((each) => each >= least) ?? Math.ceil(least / 12) * 12;
-  return { type: "date", tick0: "2000-01-01", dtick: `M${months}`, tickformat: months >= 12 ? "%Y" : unit === "quarter" ? "Q%q\n%Y" : "%b\n%Y" };
+  return { type: "date", tick0: "2000-01-01", dtick: `M${months}`, tickformat: months >= 12 ? "%Y" : unit === "quarter" ? `${escapeText(say("Q{quarter}")).replaceAll("%", "%%").replace("{quarter}", "%q")}\n%Y` : "%b\n%Y" };
 };

@@ -69,6 +69,8 @@ export interface Result<Row> {
 export interface QueryResult<Row> extends Result<Row> {
   /** For each row, bit i is set if level i is rolled up in it. */
   grouping: number[];
+  /** The code and the parameters of each hint, for translations. */
+  hintCodes?: { code: string; parameters: Record<string, string | string[]> }[];
 }
 
 type Fields<C extends CubeFields> = C["levels"] & C["measures"];
@@ -117,8 +119,42 @@ export interface Client<T extends Record<keyof T, CubeFields> = AnyModel> {
     },
   ): () => void;
 
-  /** Shows a dashboard of `studio.embed.dashboards` in the place of an element's content. `accent` is a colour of CSS. */
-  embed(element: Element, options: { dashboard: string; accent?: string }): Promise<{ close(): void }>;
+  /** Shows a dashboard of `studio.embed.dashboards` in the place of an element's content. An invalid option rejects it with a `TypeError`. */
+  embed(element: Element, options: EmbedOptions<T>): Promise<EmbeddedDashboard<T>>;
+}
+
+type AnyLevel<T extends Record<keyof T, CubeFields>> = { [C in keyof T]: Level<T[C]> }[keyof T];
+/** A relative period such as "last month", or the first and the last day. */
+type Range = string | { from: string; to: string };
+
+/** An option that is null or undefined has its default. */
+export interface EmbedOptions<T extends Record<keyof T, CubeFields> = AnyModel> {
+  dashboard: string;
+  /** A colour of CSS. */
+  accent?: string | null;
+  /** A `font-family` of CSS. */
+  font?: string | null;
+  /** A language tag such as "de-AT". It decides numbers and dates, and chooses the catalogue of texts. */
+  locale?: string | null;
+  /** Entries of the catalogue, titles and captions, by their English wording or their code. */
+  texts?: Record<string, string | (Partial<Record<Intl.LDMLPluralRule, string>> & { other: string })> | null;
+  /** Number formats by measure. Nothing is converted. */
+  formats?: Record<string, string> | null;
+  /** Filters by level. They protect no data; only cube rules do. */
+  where?: { [Name in AnyLevel<T>]?: Filter } | null;
+  period?: Range | { range?: Range | null; compare?: "previous" | "year" | null; date?: string } | null;
+  /** Whether the frame shows its own period and filters. The default is true. */
+  controls?: boolean | null;
+  /** Whether cards can be saved as CSV and as workbooks. */
+  downloads?: boolean | null;
+  /** Receives the members of a clicked bar or row by level, which also serve as `where`. */
+  onSelect?: ((members: { [Name in AnyLevel<T>]?: Member }, source: { card: string; cube: string }) => void) | null;
+}
+
+export interface EmbeddedDashboard<T extends Record<keyof T, CubeFields> = AnyModel> {
+  /** Replaces the given options, and follows the page's `color-scheme`. If it is rejected, nothing has changed. */
+  update(options?: Partial<EmbedOptions<T>>): Promise<void>;
+  close(): void;
 }
 
 export interface Settings {

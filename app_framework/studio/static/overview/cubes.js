@@ -2,12 +2,13 @@
 import { fieldsOf } from "../pivot/model/fields.js";
 import { RefusedError } from "../pivot/query/queries.js";
 import { request } from "../request.js";
+import { say } from "../pivot/model/language.js";
 
 export const withFields = (cube) => Object.assign(cube, { fields: fieldsOf(cube) });
 
 export const readCube = async (name, signal) => {
   const answer = await request(`/studio/cubes/${encodeURIComponent(name)}/overview?format=json`, { signal }).catch((error) => {
-    throw error.name === "AbortError" ? error : new RefusedError({ detail: "The node cannot be reached.", retryable: true }, 0);
+    throw error.name === "AbortError" ? error : new RefusedError({ detail: say("The node cannot be reached."), retryable: true }, 0);
   });
   const cube = await answer.json().catch(() => ({}));
   if (!answer.ok) throw new RefusedError(cube, answer.status);

@@ -8,6 +8,7 @@ import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
 import { FUTURE_NOTE, askForPlan, describeEnd, describeGap, describeStrays } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
+import { locale, say } from "../pivot/model/language.js";
 
 // Returns the plan of the key figures of a layout in a period; null without a date.
 export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length || period.date ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, { trend: period.grain ?? "auto" }) : null);
@@ -47,7 +48,7 @@ export const planFigures = (model, wanted, period, plan) => {
 };
 
 // Returns the reason against a comparison, or the note beside it, if files are missing.
-const explainGap = (gap) => (!gap ? {} : gap.isCompared ? { note: describeGap(gap) } : { reason: `Not compared. ${describeGap(gap)}` });
+const explainGap = (gap) => (!gap ? {} : gap.isCompared ? { note: describeGap(gap) } : { reason: say("Not compared. Files are missing for {days}", { days: writeDays(gap) }) });
 
 // Returns the same for measures whose data ends on one day.
 const planAlike = (model, wanted, period, plan) => {
@@ -61,7 +62,7 @@ const planAlike = (model, wanted, period, plan) => {
   // Weeks are compared with weeks, but a quarter with a quarter.
   if (earlier && JSON.stringify(earlier.days) !== JSON.stringify(earlierTotal.days)) layouts.push(earlierLayoutOf({ ...layout, rows: [] }, cube, earlierTotal));
   // Against the previous quarter, a filter by May compares May with February. Against the previous year, nobody is surprised.
-  const moved = Object.keys(layout.where).filter((name) => period.compare === "previous" && !Object.hasOwn(layouts.at(-1).where, name)).map((name) => `The filter by ${cube.fields.get(name).caption} moves with the period`);
+  const moved = Object.keys(layout.where).filter((name) => period.compare === "previous" && !Object.hasOwn(layouts.at(-1).where, name)).map((name) => say("The filter by {field} moves with the period", { field: cube.fields.get(name).caption }));
   if (lastPeriods && lastPeriods.grain !== grain) layouts.push(withTrend(cube, wanted, period, lastPeriods.grain));
   const queries = layouts.map((each) => [each, cubeFor(model, each)]).map(([each, own]) => ({ cube: own, query: queriesOf({ ...each, period: each.period && { ...each.period, compare: undefined } }, own)[0].query }));
   const read = (answers) => {
@@ -73,9 +74,9 @@ const planAlike = (model, wanted, period, plan) => {
     const periods = points.map((point) => ({ ...point, day: point.from, name: write(point.from) }));
     const lacking = new Set(earlier && [...earlier.uncovered, ...earlier.unpaired, ...(earlier.gapped ?? [])].map(({ trend }) => trend));
     const [first, last] = data ? [data.from, data.to].map((day) => writeDays({ from: day, to: day })) : [];
-    const begins = `Data begins on ${first}`;
-    const reason = before && (!earlierTotal.hasData ? "No data for this period" : earlierTotal.running.length ? "Not compared. The period is not over" : earlierTotal.uncovered.length > 0 && `Not compared. ${begins}`);
-    const writePeriod = (point) => (lastPeriods.grain === "month" ? new Date(point.from).toLocaleDateString(undefined, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(lastPeriods.grain) ? writeDays(point) : write(point.from));
+    const beginsLate = say("The earlier period is incomplete. Data begins on {day}", { day: first ?? "" });
+    const reason = before && (!earlierTotal.hasData ? say("No data for this period") : earlierTotal.running.length ? say("Not compared. The period is not over") : earlierTotal.uncovered.length > 0 && say("Not compared. Data begins on {day}", { day: first }));
+    const writePeriod = (point) => (lastPeriods.grain === "month" ? new Date(point.from).toLocaleDateString(locale, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(lastPeriods.grain) ? writeDays(point) : write(point.from));
     const figures = layout.values.map((name, at) => {
       const field = { ...cube.fields.get(name), type: answers[0].columns[at + (grain ? 1 : 0)].type };
       // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.
@@ -83,12 +84,12 @@ const planAlike = (model, wanted, period, plan) => {
       const isCut = lacksDays(field, cube.fields) && answers.some(({ hints = [] }) => hints.some((hint) => !answers[0].hints?.includes(hint)));
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now).map((value, place) => (periods[place].isMissing ? null : value))];
-      const change = before ? { reason, note: earlierTotal.beginsLate && `The earlier period is incomplete. ${begins}`, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : isCut ? { reason: "Not compared. The earlier period ends on a day, and this figure has no days" } : explainGap(earlierTotal.gap)) } : null;
+      const change = before ? { reason, note: earlierTotal.beginsLate && beginsLate, now: total, before: whole.total[at] ?? empty, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : isCut ? { reason: say("Not compared. The earlier period ends on a day, and this figure has no days") } : explainGap(earlierTotal.gap)) } : null;
       const readValue = ({ from }) => results.at(-1).byDay.get(from)?.[at] ?? empty;
-      const latest = lastPeriods ? { now: lastPeriods.isMissing ? null : readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && `The earlier period is incomplete. ${begins}`, ...explainGap(lastPeriods.gap) } : null;
+      const latest = lastPeriods ? { now: lastPeriods.isMissing ? null : readValue(lastPeriods.now), before: readValue(lastPeriods.before), name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && beginsLate, ...explainGap(lastPeriods.gap) } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size && !isCut ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };
     });
-    return { figures, days, end: data && describeEnd(plan, last), earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? ["Today is not over"] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [FUTURE_NOTE] : []), ...describeStrays(plan), ...moved] };
+    return { figures, days, end: data && describeEnd(plan, last), earlierDays: earlierTotal?.days, notes: [...(plan?.hasToday ? [say("Today is not over")] : plan?.endsEarly ? [describeEnd(plan, last)] : []), ...(earlierTotal?.hasFuture ? [say(FUTURE_NOTE)] : []), ...describeStrays(plan), ...moved] };
   };
   return { queries, read };
 };

@@ -3,13 +3,14 @@ import { drawLabel, el, openMenu } from "../pivot/dom.js";
 import { splitterOfCaptions } from "../pivot/model/fields.js";
 import { describeFilter } from "../pivot/model/filter.js";
 import { EMPTY, withFilter } from "../pivot/model/layout.js";
+import { say } from "../pivot/model/language.js";
 
 export class FilterBar {
   // `listCubes()` returns the cubes whose levels can filter, and `change(where)` gets the next filters.
   constructor(list, listCubes, change) {
     Object.assign(this, { list, listCubes, change, where: {} });
-    this.add = el("li", {}, el("button", { type: "button", class: "add-filter", "aria-haspopup": "menu", onclick: ({ currentTarget }) => this.#choose(currentTarget) }, "Add a filter"));
-    this.clear = el("li", {}, el("button", { type: "button", class: "plain", onclick: () => change({}) }, "Clear all"));
+    this.add = el("li", {}, el("button", { type: "button", class: "add-filter", "aria-haspopup": "menu", onclick: ({ currentTarget }) => this.#choose(currentTarget) }, say("Add a filter")));
+    this.clear = el("li", {}, el("button", { type: "button", class: "plain", onclick: () => change({}) }, say("Clear all")));
     list.append(this.add, this.clear);
   }
 
@@ -30,7 +31,7 @@ export class FilterBar {
       const members = `: ${describeFilter(filter, field)}`;
       pieces.at(-1).text += members;
       const name = el("button", { type: "button", class: "name", title: field.caption + members, onclick: () => cube && this.#edit(cube, level) }, drawLabel(pieces));
-      return el("li", { class: "chip" }, name, el("button", { type: "button", class: "close", "aria-label": `Remove the filter by ${field.caption}`, onclick: () => this.set(level, undefined) }, "\u00d7"));
+      return el("li", { class: "chip" }, name, el("button", { type: "button", class: "close", "aria-label": say("Remove the filter by {field}", { field: field.caption }), onclick: () => this.set(level, undefined) }, "\u00d7"));
     }));
   }
 
@@ -39,7 +40,7 @@ export class FilterBar {
     for (const cube of await this.listCubes()) {
       for (const { name, caption, role, visible } of cube.fields.values()) if (role === "level" && visible && !choices.has(name)) choices.set(name, [caption, () => this.#edit(cube, name)]);
     }
-    openMenu(button, "Filter by", [...choices.values()]);
+    openMenu(button, say("Filter by"), [...choices.values()]);
   }
 
   async #edit(cube, level) {

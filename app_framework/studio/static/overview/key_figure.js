@@ -2,32 +2,33 @@
 import { el } from "../pivot/dom.js";
 import { subtract, writerOf } from "../pivot/model/format.js";
 import { drawTrend } from "./trend.js";
+import { cacheByLocale, locale, say } from "../pivot/model/language.js";
 
 const TENTHS = { minimumFractionDigits: 1, maximumFractionDigits: 1, signDisplay: "exceptZero" };
-const [PERCENT, POINTS] = [{ ...TENTHS, style: "percent" }, TENTHS].map((options) => new Intl.NumberFormat(undefined, options));
-
-const FACTOR = new Intl.NumberFormat(undefined, { maximumSignificantDigits: 3 });
+const [PERCENT, POINTS, FACTOR] = [{ ...TENTHS, style: "percent" }, TENTHS, { maximumSignificantDigits: 3 }].map((options) => cacheByLocale(() => new Intl.NumberFormat(locale, options)));
 const PERCENT_MAX = 10; // nobody can picture +45,000%
 
 // From -100 to 50 is +150%. From 0, or from a small number to a large one of the other sign, only the difference can be told.
 const writeChange = (difference, before, write) => {
   const share = difference / Math.abs(before);
-  if (Math.abs(share) <= PERCENT_MAX) return PERCENT.format(share);
+  if (Math.abs(share) <= PERCENT_MAX) return PERCENT().format(share);
   const factor = 1 + difference / before;
-  return Number(before) && factor > 0 ? `\u00d7${FACTOR.format(factor)}` : `${difference > 0 ? "+" : ""}${write(difference)}`;
+  return Number(before) && factor > 0 ? `\u00d7${FACTOR().format(factor)}` : `${difference > 0 ? "+" : ""}${write(difference)}`;
 };
 
 // A percentage changes by points.
 const describeChange = ({ now, before, name, earlierName, reason, note }, field) => {
   if (reason) return [el("span", {}, reason)];
   const write = writerOf(field);
-  if (now === null || before === null) return [el("span", {}, `No data for ${now === null ? name ?? "this period" : earlierName}`)];
+  // Without a `name`, the periods are words, which belong to the text.
+  const lacking = now === null ? name ?? "this period" : earlierName;
+  if (now === null || before === null) return [el("span", {}, name ? say("No data for {period}", { period: lacking }) : say(`No data for ${lacking}`))];
   const difference = subtract(now, before);
   // Sums of floats differ in their last digits.
   const sign = write(now) === write(before) && Math.abs(difference) < Math.abs(before) * 1e-12 ? 0 : Math.sign(difference);
-  const text = field.format?.includes("%") ? `${POINTS.format(difference * 100)} pp` : writeChange(difference, before, write);
-  const chip = el("strong", { class: `${["down", "flat", "up"][sign + 1]} ${["worse", "", "better"][(field.better === "lower" ? -sign : sign) + 1]}`.trim() }, sign ? text : "No change");
-  const compared = name ? el("span", {}, `vs. ${write(before)} (${earlierName})`) : el("span", { title: `In ${earlierName}` }, `vs. ${write(before)}`);
+  const text = field.format?.includes("%") ? `${POINTS().format(difference * 100)} ${say("pp")}` : writeChange(difference, before, write);
+  const chip = el("strong", { class: `${["down", "flat", "up"][sign + 1]} ${["worse", "", "better"][(field.better === "lower" ? -sign : sign) + 1]}`.trim() }, sign ? text : say("No change"));
+  const compared = name ? el("span", {}, say("vs. {value} ({period})", { value: write(before), period: earlierName })) : el("span", { title: say(`In ${earlierName}`) }, say("vs. {value}", { value: write(before) }));
   return [chip, " ", compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];
 };
 
@@ -52,11 +53,11 @@ export class KeyFigure {
     const { field, total, change, latest, periods, end } = figure;
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
-    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? ["Overall"] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
+    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? [say("Overall")] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
     this.latest.replaceChildren(...(latest ? describeLatest(latest, field) : []));
     this.trend.hidden = periods.length < 2;
     if (this.trend.hidden) return;
-    this.trend.setAttribute("aria-label", `${field.caption} from ${periods[0].name} to ${periods.at(-1).name}`);
+    this.trend.setAttribute("aria-label", say("{field} from {first} to {last}", { field: field.caption, first: periods[0].name, last: periods.at(-1).name }));
     this.trend.replaceChildren(drawTrend(figure));
   }
 

@@ -3,6 +3,7 @@
 // It needs no chart library, whose start takes longer than the whole overview. The drawing stretches with its place.
 import { el } from "../pivot/dom.js";
 import { writerOf } from "../pivot/model/format.js";
+import { locale, say } from "../pivot/model/language.js";
 
 const SIZE = 1000;
 const LABELS_MAX = 4;
@@ -26,8 +27,8 @@ const findTicks = (values) => {
 
 const formats = new Map(); // making one is slow
 const formatOf = (Format, options) => {
-  const key = JSON.stringify(options);
-  return formats.get(key) ?? formats.set(key, new Format(undefined, options)).get(key);
+  const key = JSON.stringify([locale, options]);
+  return formats.get(key) ?? formats.set(key, new Format(locale, options)).get(key);
 };
 const writeTick = (value, { format }) => formatOf(Intl.NumberFormat, { maximumSignificantDigits: 3, notation: "compact", ...(format?.includes("%") ? { style: "percent" } : {}) }).format(value);
 const writeLabel = ({ day, name }, grain, isLong) => {
@@ -60,7 +61,7 @@ export const drawTrend = ({ field, grain, periods, values, earlierValues }) => {
     const { left, width } = area.getBoundingClientRect();
     const at = Math.max(0, Math.min(periods.length - 1, Math.round(((clientX - left) / width) * (periods.length - 1))));
     const earlier = write(earlierValues?.[at]);
-    tip.replaceChildren(`${periods[at].name}${periods[at].isComplete ? "" : " (incomplete)"}`, el("strong", {}, write(values[at]) || "No data"), earlier && `vs. ${earlier}`);
+    tip.replaceChildren(`${periods[at].name}${periods[at].isComplete ? "" : ` ${say("(incomplete)")}`}`, el("strong", {}, write(values[at]) || say("No data")), earlier && say("vs. {value}", { value: earlier }));
     placed(tip, { left: `${100 * x(at)}%`, translate: `${-100 * x(at)}%` });
     placed(marker, { left: `${100 * x(at)}%`, top: `${100 * y(now[at] ?? 0)}%` });
     [tip.hidden, marker.hidden] = [false, now[at] === null];

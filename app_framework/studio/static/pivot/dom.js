@@ -1,4 +1,5 @@
 // Creates elements. Text from the node is always set as text, never as HTML.
+import { say } from "./model/language.js";
 
 const CHOICES_MAX = 50; // of a menu at a time
 const SEARCH_FROM = 16;
@@ -73,9 +74,9 @@ export const openMenu = (button, label, choices, { heading = null } = {}) => {
     const found = words ? choices.filter((choice) => choice?.[0].toLowerCase().includes(words)) : choices;
     list.replaceChildren(...found.slice(0, CHOICES_MAX).map((choice) => (choice ? item(choice) : el("hr"))));
     list.hidden = !found.length;
-    rest.textContent = found.length > CHOICES_MAX ? `Search to find ${(found.length - CHOICES_MAX).toLocaleString()} more.` : found.length ? "" : "No matches.";
+    rest.textContent = found.length > CHOICES_MAX ? say("Search to find {count} more.", { count: found.length - CHOICES_MAX }) : found.length ? "" : say("No matches.");
   };
-  const search = choices.length >= SEARCH_FROM && el("input", { type: "search", placeholder: "Search", "aria-label": `Search: ${label}`, autocomplete: "off", oninput: () => show(search.value.trim().toLowerCase()) });
+  const search = choices.length >= SEARCH_FROM && el("input", { type: "search", placeholder: say("Search"), "aria-label": `${say("Search")}: ${label}`, autocomplete: "off", oninput: () => show(search.value.trim().toLowerCase()) });
   const menu = el("div", { class: "menu", popover: "auto" }, heading && el("p", { class: "heading" }, heading), search, list, search && rest);
   show("");
   menu.addEventListener("keydown", (event) => {
@@ -109,7 +110,7 @@ export const openForm = (title, content, action, submit, others = []) => {
   const main = el("button", { class: "main", type: "submit" }, action);
   const close = () => dialog.close();
   const more = others.map(([text, act]) => el("button", { type: "button", onclick: () => (close(), act()) }, text));
-  const form = el("form", {}, el("h2", { id: "form-title" }, title), problem, content, el("div", { class: "line" }, main, more, el("button", { type: "button", onclick: close }, "Cancel")));
+  const form = el("form", {}, el("h2", { id: "form-title" }, title), problem, content, el("div", { class: "line" }, main, more, el("button", { type: "button", onclick: close }, say("Cancel"))));
   const dialog = el("dialog", { class: "told small", "aria-labelledby": "form-title" }, form);
   form.addEventListener("submit", async (event) => {
     event.preventDefault();

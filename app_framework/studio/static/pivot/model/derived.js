@@ -5,6 +5,7 @@ import { COMPARISONS } from "../period/period.js";
 import { entryOf } from "./entries.js";
 import { nameOfLast } from "./format.js";
 import { quoted } from "./formula.js";
+import { fillIn, say } from "./language.js";
 
 export const SHARES = { total: "% of total", parent: "% of parent", row: "% of row total", column: "% of column total" };
 // Measures along the dates of a cube: the caption, and the definition.
@@ -67,16 +68,17 @@ const derivedField = (name, fields) => {
   if (!found) return undefined;
   const { kind, level, members, compare } = found;
   const base = fields.get(found.base);
-  const named = (derived, more = {}) => ({ ...base, name, caption: `${base.caption}, ${derived}`, derived, ...more });
+  // Queries name the value in `english`, whatever the language of the page is.
+  const named = (text, more = {}, values = {}) => ({ ...base, name, caption: `${base.caption}, ${say(text, values)}`, derived: say(text, values), english: fillIn(text, values), ...more });
   if (kind === "rank") return named("rank", { type: "int64", format: "#,##0" });
   if (OF_ARRAYS[kind]) return named(OF_ARRAYS[kind][0], { type: "double" });
   if (kind === "before") return named(COMPARISONS[compare], { comparison: kind });
   if (compare) return named(kind === "delta" ? "change" : "% change", { comparison: kind, isChange: true, ...(kind === "growth" ? PERCENT : { isDifference: true }) });
-  if (members) return named(`${VERSUS[kind]} ${nameOfLast(fields, members)}`, { isChange: true, ...(kind === "change" ? PERCENT : { isDifference: true }) });
-  if (kind === "previous") return named(`change since previous ${fields.get(level).caption}`, { isChange: true, isDifference: true });
+  if (members) return named(`${VERSUS[kind]} {member}`, { isChange: true, ...(kind === "change" ? PERCENT : { isDifference: true }) }, { member: nameOfLast(fields, members) });
+  if (kind === "previous") return named("change since previous {level}", { isChange: true, isDifference: true }, { level: fields.get(level).caption });
   if (!ALONG[kind]) return named(SHARES[kind], PERCENT);
   const dates = new Set([...fields.values()].map(({ date }) => date).filter(Boolean));
-  return named(ALONG[kind][0] + (dates.size > 1 ? ` (${fields.get(level).caption})` : ""));
+  return named(ALONG[kind][0] + (dates.size > 1 ? " ({level})" : ""), {}, { level: fields.get(level).caption });
 };
 
 // Whether the members of a level follow each other in time, as its type or its names tell: `order_month`, `Order date`.
@@ -155,7 +157,7 @@ export const measuresOf = ({ rows, columns, values, where = {}, only = [] }, { f
     const found = read(value, fields);
     if (!found || found.compare || versusBranchOf(value, fields)) return everywhere(found?.base ?? value);
     const { base, kind, level } = found;
-    const name = `${base} (${fields.get(value).derived})`;
+    const name = `${base} (${fields.get(value).english})`;
     const rolledUp = { total: [...rows, ...columns], row: columns, column: rows }[kind];
     if (rolledUp) return everywhere(defined(name, { share: base, hierarchy: hierarchiesOf(rolledUp, fields) }));
     if (OF_ARRAYS[kind]) return everywhere(defined(name, { formula: OF_ARRAYS[kind][1](quoted(base)) }));

@@ -8,6 +8,7 @@ import { isNumeric } from "./format.js";
 import { isLinear, namesIn } from "./formula.js";
 import { makeSplitter } from "./labels.js";
 import { expressionOfRanges, typeOfRanges } from "./ranges.js";
+import { say, translate } from "./language.js";
 
 const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
 
@@ -31,12 +32,12 @@ export const captionOfDate = ({ name }, fields) => {
 };
 
 const grainFields = (dates, fields) => dates.flatMap((date) => grainsOf(date).map((grain) => {
-  const caption = dates.length > 1 ? `${captionOfDate(date, fields)} by ${grain}` : capitalized(grain);
+  const caption = dates.length > 1 ? say(`{date} by ${grain}`, { date: captionOfDate(date, fields) }) : say(capitalized(grain));
   return definedLevel(nameOfGrain(date, grain), truncate(date.coarser?.[grain] ?? date.day, grain), { caption, short: caption, dimension: fields.get(date.name).dimension, type: "date", visible: false, span: grain, grain, date: date.name });
 }));
 
 const definedField = (name, body, fields) => {
-  const own = { name, caption: name, short: name, visible: true, isOwn: true };
+  const own = { name, caption: translate(name), short: name, visible: true, isOwn: true };
   if (body.formula !== undefined) return { ...own, role: "measure", kind: "formula", type: "double", format: body.format, formula: body.formula, definition: { formula: body.formula } };
   if (body.like !== undefined) return definedLevel(name, body.expression, { ...fields.get(body.like), visible: false });
   const isWhole = /int/.test(fields.get(body.ranges)?.type ?? "");
@@ -87,6 +88,7 @@ export const fieldsOf = (cube, define = {}) => {
   // A link may show branches before the first one is created.
   if (branches) add({ name: BRANCH, id: BRANCH, role: "level", type: "string", slicing: true, visible: false, caption: "Branch", short: "Branch", dimension: "Branch" });
   for (const [name, body] of Object.entries(define)) add(definedField(name, body, fields));
+  for (const [name, format] of Object.entries(cube.formats ?? {})) if (fields.hasPlain(name) && fields.get(name).role === "measure") fields.get(name).format = format;
   findSums(fields);
   return fields;
 };

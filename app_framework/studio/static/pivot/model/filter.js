@@ -1,6 +1,8 @@
 // Filters: their members, their combination, and their description in a few words.
 import { entryOf } from "./entries.js";
-import { nameOfMembers, writerOf } from "./format.js";
+import { nameOfRange } from "../period/period.js";
+import { nameOfMembers, writeDays, writerOf } from "./format.js";
+import { hasCatalogue, isEmbedded, say, sayList } from "./language.js";
 
 const MEMBERS_NAMED = 3;
 
@@ -26,30 +28,30 @@ export const both = (first, second) => {
 export const intersect = (first, second) => ({ ...first, ...Object.fromEntries(Object.entries(second).map(([level, filter]) => [level, both(entryOf(first, level), filter)])) });
 
 // Returns the cells that a layout keeps, in a few words.
-export const describeOnly = (only, fields) => only.map((filters) => {
+export const describeOnly = (only, fields) => sayList("{first} or {second}", only.map((filters) => {
   const entries = Object.entries(filters).filter(([level]) => fields.has(level));
   const isOne = ([, filter]) => typeof filter !== "object" || filter === null;
   const others = entries.filter((each) => !isOne(each)).map(([level, filter]) => `${fields.get(level).caption} ${describeFilter(filter, fields.get(level))}`);
   return [nameOfMembers(fields, Object.fromEntries(entries.filter(isOne))), ...others].filter(Boolean).join(", ");
-}).join(" or ");
+}));
 
 // Returns a filter in a few words.
 export const describeFilter = (filter, field, most = MEMBERS_NAMED, write = writerOf({ role: "level", ...field })) => {
   if (!listsMembers(filter)) {
     const { from, to, above, below, prefix, contains, path, relative } = filter;
-    if (relative !== undefined) return String(relative);
-    if (prefix !== undefined) return `begins with ${prefix}`;
-    if (contains !== undefined) return `contains ${contains}`;
-    if ("all" in filter || "none" in filter) return [["with", filter.all], ["without", filter.none]].filter(([, members]) => members !== undefined).map(([word, members]) => `${word} ${[members].flat().map(write).join(" and ")}`).join(", ");
+    if (relative !== undefined) return hasCatalogue ? nameOfRange(String(relative)) : String(relative);
+    if (prefix !== undefined) return say("begins with {text}", { text: prefix });
+    if (contains !== undefined) return say("contains {text}", { text: contains });
+    if ("all" in filter || "none" in filter) return [["with {members}", filter.all], ["without {members}", filter.none]].filter(([, members]) => members !== undefined).map(([text, members]) => say(text, { members: sayList("{first} and {second}", [members].flat().map(write)) })).join(", ");
     if (path) return path.map((members) => members.join(" \u203a ")).join(", ");
-    if (above !== undefined || below !== undefined) return Object.entries(filter).map(([end, bound]) => `${end === "to" ? "up to" : end} ${write(bound)}`).join(", ");
-    return from === undefined ? `up to ${write(to)}` : to === undefined ? `from ${write(from)}` : `${write(from)} to ${write(to)}`;
+    if (above !== undefined || below !== undefined) return Object.entries(filter).map(([end, bound]) => say(`${end === "to" ? "up to" : end} {value}`, { value: write(bound) })).join(", ");
+    return from === undefined ? say("up to {value}", { value: write(to) }) : to === undefined ? say("from {value}", { value: write(from) }) : say("{from} to {to}", { from: write(from), to: write(to) });
   }
   const { members, isExcluded } = membersOf(filter);
   const names = members.slice(0, most).map(write).join(", ");
-  const more = members.length > most ? ` and ${members.length - most} more` : "";
-  return `${isExcluded ? "not " : ""}${names || "nothing"}${more}`;
+  const listed = members.length > most ? say("{members} and {count} more", { members: names, count: members.length - most }) : names || say("nothing");
+  return isExcluded ? say("not {members}", { members: listed }) : listed;
 };
 
 // The days that a relative period stood for in an answer.
-export const describeDays = ({ from, to }) => (from === to ? from : `${from} to ${to}`);
+export const describeDays = ({ from, to }) => (isEmbedded ? writeDays({ from, to }) : from === to ? from : `${from} to ${to}`);

@@ -1,13 +1,14 @@
 // Writes numbers, dates and members exactly, in the format of the model and with the signs and names of the reader's language.
 import { writerOfRanges } from "./ranges.js";
+import { cacheByLocale, isEmbedded, locale, say } from "./language.js";
 
 export const NOT_AVAILABLE = "N/A";
 
 const NUMBER = /^([^#0.,;]*)(?=[#0,]*\.?[#0])([#,]*[0,]*)(?:\.(0*#*))?([^#0.,;]*)$/;
 const INTEGER = /^u?(big|huge|small|tiny)?int/;
-const SIGNS = Object.fromEntries(new Intl.NumberFormat(undefined, { useGrouping: true }).formatToParts(12_345.5).map(({ type, value }) => [type, value]));
-const GROUP = SIGNS.group ?? ",";
-export const POINT = SIGNS.decimal;
+const grouping = cacheByLocale(() => new Intl.NumberFormat(locale, { useGrouping: true }));
+export const findSigns = cacheByLocale(() => ({ group: ",", ...Object.fromEntries(grouping().formatToParts(12_345.5).map(({ type, value }) => [type, value])) }));
+export const POINT = findSigns().decimal; // that of the browser, which spreadsheets share
 const THOUSANDS = /\B(?=(?:\d{3})+$)/g;
 
 // A finite number as its sign, its digits, and how many of them are after the point. Long numbers arrive as texts.
@@ -30,14 +31,14 @@ const write = (value, { before, after, grouped, percent, whole, least, most }) =
   if (percent) number.scale -= 2;
   const digits = rounded(number, most).replace(/^0+/, "").padStart(most, "0");
   let integer = digits.slice(0, digits.length - most).padStart(whole, "0");
-  if (grouped) integer = integer.replace(THOUSANDS, GROUP);
+  if (grouped) integer = locale && /^[1-9]/.test(integer) ? grouping().format(BigInt(integer)) : integer.replace(THOUSANDS, findSigns().group);
   const rest = digits.slice(digits.length - most);
   const fraction = rest.slice(0, least) + rest.slice(least).replace(/0+$/, "");
   const sign = number.negative && /[1-9]/.test(digits) ? "-" : "";
-  return `${sign}${before}${fraction ? `${integer}${POINT}${fraction}` : integer || "0"}${after}`;
+  return `${sign}${before}${fraction ? `${integer}${findSigns().decimal}${fraction}` : integer || "0"}${after}`;
 };
 
-const numberFormat = (pattern) => {
+export const numberFormat = (pattern) => {
   const found = NUMBER.exec(pattern);
   if (!found) return null;
   const [, before, digits, fraction = "", after] = found;
@@ -52,8 +53,8 @@ const placesFor = (size) => (size === 0 || size >= 1 ? 2 : Math.min(20, 2 - Math
 const writeDouble = (value) => write(value, { before: "", after: "", grouped: true, percent: false, whole: 1, least: 0, most: placesFor(Math.abs(Number(value))) });
 
 const named = (options) => {
-  let format = null; // making one takes as long as writing hundreds of dates
-  return (at) => (format ??= new Intl.DateTimeFormat(undefined, { timeZone: "UTC", calendar: "gregory", ...options })).format(at);
+  const format = cacheByLocale(() => new Intl.DateTimeFormat(locale, { timeZone: "UTC", calendar: "gregory", ...options }));
+  return (at) => format().format(at);
 };
 const padded = (number, width = 2, fill = "0") => String(number).padStart(width, fill);
 const DIRECTIVES = {
@@ -70,7 +71,7 @@ const DIRECTIVES = {
   j: (at) => padded((Date.UTC(at.getUTCFullYear(), at.getUTCMonth(), at.getUTCDate()) - Date.UTC(at.getUTCFullYear(), 0, 0)) / 86_400_000, 3),
   m: (at) => padded(at.getUTCMonth() + 1),
   M: (at) => padded(at.getUTCMinutes()),
-  p: (at) => (at.getUTCHours() < 12 ? "AM" : "PM"),
+  p: (at) => (at.getUTCHours() < 12 ? say("AM") : say("PM")),
   S: (at) => padded(at.getUTCSeconds()),
   T: (at) => strftime(at, "%H:%M:%S"),
   u: (at) => String(at.getUTCDay() || 7),
@@ -89,8 +90,8 @@ const timeFormat = (pattern) => (value) => {
 };
 
 // Without a format, a date is written as in the reader's language. Its time stays as it is.
-const DATE = new Intl.DateTimeFormat(undefined, { timeZone: "UTC", year: "numeric", month: "2-digit", day: "2-digit" });
-const date = (value) => time(value).replace(/^\d{4}-\d\d-\d\d(?= |$)/, (day) => DATE.format(new Date(`${day}T00:00:00Z`)));
+const numericDay = cacheByLocale(() => new Intl.DateTimeFormat(locale, { timeZone: "UTC", year: "numeric", month: "2-digit", day: "2-digit" }));
+const date = (value) => time(value).replace(/^\d{4}-\d\d-\d\d(?= |$)/, (day) => numericDay().format(new Date(`${day}T00:00:00Z`)));
 
 const plain = (value) => (Array.isArray(value) ? `[${value.map((each) => each ?? "null").join(", ")}]` : String(value));
 
@@ -105,7 +106,7 @@ const weekdayName = (number) => within(number, 7) && DIRECTIVES.A(Date.UTC(2024,
 const PARTS = {
   month: monthName,
   monthname: (name) => monthName(MONTHS.indexOf(name) + 1),
-  quarter: (number) => within(number, 4) && `Q${number}`,
+  quarter: (number) => within(number, 4) && say("Q{quarter}", { quarter: number }),
   isodow: weekdayName,
   dayofweek: (number) => weekdayName(number || 7),
   dayname: (name) => weekdayName(WEEKDAYS.indexOf(name) + 1),
@@ -115,9 +116,9 @@ const hasNames = ({ part, format, short = "" }) => Object.hasOwn(PARTS, part) &&
 const monthOfYear = named({ month: "long", year: "numeric" });
 const shortDay = named({ dateStyle: "medium" });
 const SPANS = {
-  week: (at) => `Week of ${shortDay(at)}`,
+  week: (at) => say("Week of {day}", { day: shortDay(at) }),
   month: monthOfYear,
-  quarter: (at) => `Q${Math.floor(at.getUTCMonth() / 3) + 1} ${at.getUTCFullYear()}`,
+  quarter: (at) => say("Q{quarter} {year}", { quarter: Math.floor(at.getUTCMonth() / 3) + 1, year: String(at.getUTCFullYear()) }),
   year: (at) => String(at.getUTCFullYear()),
 };
 const spanWriter = (span) => (value) => {
@@ -126,7 +127,10 @@ const spanWriter = (span) => (value) => {
 };
 
 // Returns some days as the reader's language writes them: "Mar 3 \u2013 9, 2025".
-export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(undefined, { timeZone: "UTC", calendar: "gregory", dateStyle: "medium" }).formatRange(Date.parse(from), Date.parse(to));
+export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(locale, { timeZone: "UTC", calendar: "gregory", dateStyle: "medium" }).formatRange(Date.parse(from), Date.parse(to));
+
+// Returns a day in a note. The Studio writes it as a query does.
+export const writeDay = (day) => (isEmbedded ? writeDays({ from: day, to: day }) : day);
 
 // ---- fields ----
 
@@ -134,7 +138,7 @@ export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(undefined, { 
 export const writerOf = (field) => {
   const { type, format, role, part, span, ranges } = field;
   const isMember = role === "level" || role === "tree";
-  const missing = isMember ? NOT_AVAILABLE : "";
+  const missing = isMember ? say(NOT_AVAILABLE) : "";
   const over = (writer) => (value) => (value === null || value === undefined ? missing : writer(value));
   if (ranges) return over(writerOfRanges(ranges, field.isWhole));
   if (hasNames(field)) return over((value) => PARTS[part](value) || plain(value));
@@ -143,7 +147,7 @@ export const writerOf = (field) => {
   if (!isNumeric(type)) return over(plain);
   const options = format ? numberFormat(format) : null;
   // The difference of two percentages is in points.
-  if (options?.percent && field.isDifference) Object.assign(options, { before: options.before.replace("%", ""), after: `${options.after.replace(/ ?%/, "")} pp` });
+  if (options?.percent && field.isDifference) Object.assign(options, { before: options.before.replace("%", ""), after: `${options.after.replace(/ ?%/, "")} ${say("pp")}` });
   if (options) return over((value) => (isNumber(value) ? write(value, options) : plain(value)));
   if (isMember) return over(plain);
   if (/^(double|float)/.test(type)) return over((value) => (isNumber(value) ? writeDouble(value) : plain(value)));
@@ -177,21 +181,22 @@ export const editable = (value, { format }) => {
 // a text.
 export const readNumber = (typed, { type, format, caption }) => {
   const { before = "", after = "" } = (format && numberFormat(format)) || {};
+  const { group, decimal } = findSigns();
   const text = typed.trim().replace(before.trim(), "").replace(/\u2212/g, "-");
-  const bare = (after.trim() && text.endsWith(after.trim()) ? text.slice(0, -after.trim().length) : text).replace("%", "").replace(/[\s\u00a0\u202f]/g, GROUP.trim() ? "" : " ").trim();
-  const [whole, fraction, ...more] = bare.split(POINT);
-  const groups = whole.split(GROUP.trim() || " ");
+  const bare = (after.trim() && text.endsWith(after.trim()) ? text.slice(0, -after.trim().length) : text).replace("%", "").replace(/[\s\u00a0\u202f]/g, group.trim() ? "" : " ").trim();
+  const [whole, fraction, ...more] = bare.split(decimal);
+  const groups = whole.split(group.trim() || " ");
   const isGrouped = groups.length === 1 || groups.every((each, at) => (at ? /^\d{3}$/ : /^-?\d{1,3}$/).test(each));
   const exact = groups.join("") + (fraction ? `.${fraction}` : "");
-  if (more.length || !isGrouped || !/^-?\d+(\.\d+)?$/.test(exact)) throw new Error(`\u201c${typed}\u201d is not a number. Write it as in the table, such as ${write(1234.5, { before: "", after: "", grouped: true, percent: false, whole: 1, least: 0, most: 1 })}.`);
-  if (INTEGER.test(type) && fraction) throw new Error(`${caption} has whole numbers only.`);
+  if (more.length || !isGrouped || !/^-?\d+(\.\d+)?$/.test(exact)) throw new Error(say("\u201c{text}\u201d is not a number. Write it as in the table, such as {example}.", { text: typed, example: writeDouble(1234.5) }));
+  if (INTEGER.test(type) && fraction) throw new Error(say("{field} has whole numbers only.", { field: caption }));
   if (format?.includes("%")) return Number((Number(exact) / 100).toPrecision(15));
   return String(Number(exact)) === exact ? Number(exact) : exact;
 };
 
 // The name of a member in a sentence. A number needs that of its level.
 export const nameOf = (level, member) => {
-  const name = writerOf(level)(member) || "(empty)";
+  const name = writerOf(level)(member) || say("(empty)");
   return isNumeric(level.type) && member !== null && !(hasNames(level) && PARTS[level.part](member)) ? `${level.caption} ${name}` : name;
 };
 

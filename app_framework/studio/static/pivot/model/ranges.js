@@ -1,6 +1,7 @@
 // Levels that group a number into ranges: {ranges: "amount", width: 10}, or {ranges: "amount", bounds: [0, 10, 100]}.
 // A member is the lower bound of its range, so ranges are sorted like numbers. The upper bound belongs to the next range.
 import { quoted } from "./formula.js";
+import { locale } from "./language.js";
 
 export const BOUNDS_MAX = 100;
 const PLACES_MAX = 6;
@@ -33,7 +34,7 @@ export const expressionOfRanges = (ranges, field) => {
 export const writerOfRanges = (ranges, isWhole) => {
   const { width, bounds } = ranges;
   const scale = scaleOf(ranges);
-  const write = new Intl.NumberFormat(undefined, { maximumFractionDigits: scale, useGrouping: "min2" }).format;
+  const write = new Intl.NumberFormat(locale, { maximumFractionDigits: scale, useGrouping: "min2" }).format;
   return (member) => {
     const from = Number(member);
     if (bounds && from < bounds[0]) return `< ${write(bounds[0])}`;

@@ -5,6 +5,7 @@ import { membersOf } from "../model/filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
 import { relativeFieldOf } from "../period/relative_field.js";
 import { MEMBERS_MAX, MemberSearch, namesOfList } from "./member_search.js";
+import { say } from "../model/language.js";
 
 const MISSING_NAMED = 5;
 
@@ -21,11 +22,11 @@ const rangeOf = (before, field) => {
   const [from, to] = [boundOf(before?.from, field), boundOf(before?.to, field)];
   const read = () => {
     const range = Object.fromEntries([["from", from.read()], ["to", to.read()]].filter(([, value]) => value !== undefined));
-    if (!Object.keys(range).length) throw new Error("Enter a minimum or a maximum.");
-    if (range.from !== undefined && range.to !== undefined && compare(range.from, range.to, isNumeric(field.type)) > 0) throw new Error("The minimum is greater than the maximum.");
+    if (!Object.keys(range).length) throw new Error(say("Enter a minimum or a maximum."));
+    if (range.from !== undefined && range.to !== undefined && compare(range.from, range.to, isNumeric(field.type)) > 0) throw new Error(say("The minimum is greater than the maximum."));
     return range;
   };
-  return { place: el("div", { class: "line" }, el("label", {}, "From ", from.input), el("label", {}, "to ", to.input)), read };
+  return { place: el("div", { class: "line" }, el("label", {}, say("From"), " ", from.input), el("label", {}, say("to"), " ", to.input)), read };
 };
 
 // Lets the reader choose a filter by a level: some members, all but some, or a range. `done` gets it, or undefined for none.
@@ -39,28 +40,28 @@ export const editFilter = async (cube, layout, name, done) => {
   const canRange = (isNumeric(field.type) && !field.ranges) || /^(date|time)/.test(field.type);
   const range = canRange ? rangeOf(before, field) : null;
 
-  const list = el("ul", { class: "members", "aria-label": "Members" });
+  const list = el("ul", { class: "members", "aria-label": say("Members") });
   const note = el("p", { class: "small", role: "status" });
-  const search = el("input", { type: "search", placeholder: "Search, or paste a list", "aria-label": "Search members", autocomplete: "off" });
+  const search = el("input", { type: "search", placeholder: say("Search, or paste a list"), "aria-label": say("Search members"), autocomplete: "off" });
   let shown = [];
   const all = el("button", { type: "button", onclick: () => {
     const isFull = shown.every((member) => chosen.has(JSON.stringify(member)));
     for (const member of shown) isFull ? chosen.delete(JSON.stringify(member)) : chosen.set(JSON.stringify(member), member);
     draw();
-  } }, "Select all matches");
+  } }, say("Select all matches"));
 
   let about = "";
   const draw = () => {
     list.replaceChildren(...shown.map((member) => {
       const key = JSON.stringify(member);
       const box = el("input", { type: "checkbox", checked: chosen.has(key), onchange: () => (box.checked ? chosen.set(key, member) : chosen.delete(key), count()) });
-      return el("li", {}, el("label", {}, box, el("span", { class: member === null ? "missing" : null }, write(member) || "(empty)")));
+      return el("li", {}, el("label", {}, box, el("span", { class: member === null ? "missing" : null }, write(member) || say("(empty)"))));
     }));
     count();
   };
   const count = () => {
-    all.textContent = shown.length && shown.every((member) => chosen.has(JSON.stringify(member))) ? "Deselect all matches" : "Select all matches";
-    note.textContent = [chosen.size ? `${chosen.size.toLocaleString()} selected.` : "", about].filter(Boolean).join(" ");
+    all.textContent = shown.length && shown.every((member) => chosen.has(JSON.stringify(member))) ? say("Deselect all matches") : say("Select all matches");
+    note.textContent = [chosen.size ? say("{count} selected.", { count: chosen.size }) : "", about].filter(Boolean).join(" ");
   };
 
   // A list that comes at once is selected. One that is typed is only shown, because its last name may not be complete.
@@ -77,8 +78,9 @@ export const editFilter = async (cube, layout, name, done) => {
       shown = listed?.members ?? (text ? found.members : [...new Set([...found.members, ...chosen.values()])]);
       if (listed && isPasted) for (const member of shown) chosen.set(JSON.stringify(member), member);
       const missing = listed?.missing ?? [];
-      const more = missing.length > MISSING_NAMED ? ` and ${(missing.length - MISSING_NAMED).toLocaleString()} more` : "";
-      about = missing.length ? `Not found: ${missing.slice(0, MISSING_NAMED).join(", ")}${more}.` : found.isCut && !listed ? `The first ${MEMBERS_MAX.toLocaleString()} members are shown. Search to find others.` : shown.length ? "" : "No member matches.";
+      const named = missing.slice(0, MISSING_NAMED).join(", ");
+      const members = missing.length > MISSING_NAMED ? say("{members} and {count} more", { members: named, count: missing.length - MISSING_NAMED }) : named;
+      about = missing.length ? say("Not found: {members}.", { members }) : found.isCut && !listed ? say("The first {count} members are shown. Search to find others.", { count: MEMBERS_MAX }) : shown.length ? "" : say("No member matches.");
       draw();
     } catch (error) {
       if (mine === searches) note.textContent = error.message;
@@ -97,23 +99,23 @@ export const editFilter = async (cube, layout, name, done) => {
   const period = field.unit && relativeFieldOf(cube, field, before, layout.zone);
   const isRelative = Boolean(period) && before?.relative !== undefined;
   const isRange = canRange && before !== undefined && !members.length && !isRelative;
-  const choose = el("fieldset", { class: "members-part", hidden: isRange || isRelative }, el("legend", { class: "unseen" }, "Members"),
-    el("div", { class: "line" }, radio("kept", "only", "Include", !isExcluded), radio("kept", "except", "Exclude", isExcluded)), search, list, el("div", { class: "line" }, all, note));
-  const between = canRange && el("fieldset", { hidden: !isRange }, el("legend", { class: "unseen" }, "Range"), range.place);
+  const choose = el("fieldset", { class: "members-part", hidden: isRange || isRelative }, el("legend", { class: "unseen" }, say("Members")),
+    el("div", { class: "line" }, radio("kept", "only", say("Include"), !isExcluded), radio("kept", "except", say("Exclude"), isExcluded)), search, list, el("div", { class: "line" }, all, note));
+  const between = canRange && el("fieldset", { hidden: !isRange }, el("legend", { class: "unseen" }, say("Range")), range.place);
   const relative = period && Object.assign(period.place, { hidden: !isRelative });
-  const parts = [["members", "Members", choose], ["range", "Range", between], ["relative", "Relative dates", relative]].filter(([, , part]) => part);
+  const parts = [["members", say("Members"), choose], ["range", say("Range"), between], ["relative", say("Relative dates"), relative]].filter(([, , part]) => part);
   const turn = ({ target }) => {
     for (const [value, , part] of parts) part.hidden = value !== target.value;
     if (target.value === "relative") period.preview();
   };
   const kind = parts.length > 1 && el("div", { class: "line" }, ...parts.map(([value, text, part]) => radio("kind", value, text, !part.hidden, turn)));
-  const dialog = openForm(`Filter by ${field.caption}`, [kind, between, relative, choose].filter(Boolean), "Apply", async () => {
+  const dialog = openForm(say("Filter by {field}", { field: field.caption }), [kind, between, relative, choose].filter(Boolean), say("Apply"), async () => {
     if (choose.hidden) return done((relative && !relative.hidden ? period : range).read());
     await searching;
     const kept = [...chosen.values()];
-    if (!kept.length) throw new Error("Select a member, or choose \u201cClear filter\u201d.");
+    if (!kept.length) throw new Error(say("Select a member, or choose \u201cClear filter\u201d."));
     return done(choose.querySelector("[value=except]").checked ? { not: kept } : kept.length === 1 ? kept[0] : kept);
-  }, [["Clear filter", () => done(undefined)]]);
+  }, [[say("Clear filter"), () => done(undefined)]]);
   dialog.classList.add("filter");
   (isRelative ? period.place.querySelector("select") : isRange ? range.place.querySelector("input") : search).focus();
   if (isRelative) period.preview();

@@ -4,6 +4,7 @@ import { isNumeric, writerOf } from "../model/format.js";
 import { quoted } from "../model/formula.js";
 import { post } from "../query/queries.js";
 import { scopeOf } from "../query/scope.js";
+import { say } from "../model/language.js";
 
 export const MEMBERS_MAX = 1_000;
 export const PASTED_MAX = 2_000;
@@ -67,7 +68,7 @@ export class MemberSearch {
 
   // Returns {members, missing}: the members with some names, whatever their case, and the names that none has.
   async findListed(names) {
-    if (names.length > PASTED_MAX) throw new Error(`A list can have up to ${PASTED_MAX.toLocaleString()} names, and this one has ${names.length.toLocaleString()}.`);
+    if (names.length > PASTED_MAX) throw new Error(say("A list can have up to {limit} names, and this one has {count}.", { limit: PASTED_MAX, count: names.length }));
     const keyOf = (name) => (isNumeric(this.field.type) ? name.replace(/^(-?)0+(?=\d)/, "$1") : name).toLowerCase();
     const wanted = new Set(names.map(keyOf));
     const parts = [[]];

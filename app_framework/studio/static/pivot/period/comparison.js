@@ -5,6 +5,7 @@ import { entryOf } from "../model/entries.js";
 import { listsMembers } from "../model/filter.js";
 import { isNumeric } from "../model/format.js";
 import { PeriodError, dateOf } from "./period.js";
+import { say } from "../model/language.js";
 
 // Returns a layout without the values that its comparison adds.
 export const withoutComparison = (layout) => ({ ...layout, values: layout.values.filter((name) => !versusOf(name)) });
@@ -27,12 +28,12 @@ export const earlierLayoutOf = (layout, cube, earlier) => {
   const [define, moved] = [{ ...layout.define }, []];
   const rename = (name, filter) => {
     const field = fields.get(name);
-    if (filter?.path) throw new PeriodError(`Remove the filter by ${field?.caption ?? name} to compare periods.`);
+    if (filter?.path) throw new PeriodError(say("Remove the filter by {field} to compare periods.", { field: field?.caption ?? name }));
     if (field?.date !== date.name) return name;
     // A range of days also keeps those that the later month lacks.
     const isDays = filter?.relative !== undefined || (filter !== undefined && !listsMembers(filter) && field.type === "date" && earlier.dayLevels.includes(name));
     const expression = isDays ? earlier.movedDay : entryOf(earlier.moved, name);
-    if (expression === null) throw new PeriodError(`Remove the filter by ${field.caption} to compare fiscal periods.`);
+    if (expression === null) throw new PeriodError(say("Remove the filter by {field} to compare fiscal periods.", { field: field.caption }));
     if (expression === undefined) return name;
     const later = `${isDays ? "days of " : ""}${name.replaceAll(".", " ")} later`;
     define[later] = { expression, like: name };

@@ -2,10 +2,10 @@
 import { el } from "../dom.js";
 import { captionOfDate } from "../model/fields.js";
 import { writeDays } from "../model/format.js";
-import { COMPARISONS, OF_LATEST, PRESETS, dateOf, grainsOf, listDates } from "./period.js";
+import { COMPARISONS, OF_LATEST, PRESETS, dateOf, grainsOf, listDates, nameOfRange } from "./period.js";
+import { say } from "../model/language.js";
 
 const [CUSTOM, OWN] = ["custom", "own"];
-const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
 const fill = (select, options, value) => {
   select.replaceChildren(...options.map(([each, text]) => new Option(text, each)));
   select.value = value ?? "";
@@ -20,14 +20,14 @@ export class PeriodControl {
     Object.assign(this, { cube, hasGrain, withoutGrain, period: {} });
     this.set = (part) => change(Object.fromEntries(Object.entries({ ...this.period, ...part }).filter(([, value]) => value)));
     const select = (label, choose) => el("select", { "aria-label": label, title: label, onchange: ({ target }) => choose(target.value) });
-    this.date = select("Date", (date) => this.#chooseDate(date));
-    this.range = select("Period", (range) => this.#chooseRange(range));
+    this.date = select(say("Date"), (date) => this.#chooseDate(date));
+    this.range = select(say("Period"), (range) => this.#chooseRange(range));
     this.grain = select("Time grain", (grain) => this.set({ grain }));
-    this.compare = select("Compare with", (compare) => this.set({ compare }));
+    this.compare = select(say("Compare with"), (compare) => this.set({ compare }));
     this.latest = el("input", { type: "checkbox", onchange: () => this.#chooseRange(this.#words) });
-    this.anchor = el("label", { title: "Count the period from the last day with data instead of today" }, this.latest, " As of latest data");
+    this.anchor = el("label", { title: say("Count the period from the last day with data instead of today") }, this.latest, ` ${say("As of latest data")}`);
     this.fold = el("button", { type: "button", class: "only-small fold", "aria-expanded": false, onclick: () => this.fold.setAttribute("aria-expanded", this.fold.ariaExpanded !== "true") });
-    this.element = el("div", { class: "period", role: "group", "aria-label": "Time", "data-testid": "period" }, hasFold && this.fold, this.date, this.range, this.grain, this.compare, this.anchor);
+    this.element = el("div", { class: "period", role: "group", "aria-label": say("Time"), "data-testid": "period" }, hasFold && this.fold, this.date, this.range, this.grain, this.compare, this.anchor);
     this.update({});
   }
 
@@ -36,20 +36,20 @@ export class PeriodControl {
     const date = dateOf(this.cube, period) ?? this.cube.dates[0];
     Object.assign(this, { period: period ?? {}, zone });
     const dates = listDates(this.cube).map((each) => [each.name, captionOfDate(each, this.cube.fields)]);
-    const choices = this.cube.dates.length ? dates : [["", "No date"], ...dates];
+    const choices = this.cube.dates.length ? dates : [["", say("No date")], ...dates];
     fill(this.date, choices, date?.name);
     this.element.hidden = !dates.length;
     this.date.hidden = choices.length < 2;
     for (const part of [this.range, this.compare, this.anchor]) part.hidden = !date;
     this.grain.hidden = !date || !this.hasGrain;
-    this.fold.textContent = "No date";
+    this.fold.textContent = say("No date");
     if (!date) return;
     const { range, grain, compare } = this.period;
     const presets = PRESETS[date.unit];
-    const own = range && !presets.includes(this.#words) ? [[OWN, this.#words ? capitalized(this.#words) : writeDays(range)]] : [];
-    fill(this.range, [["", "All time"], ...presets.map((words) => [words, capitalized(words)]), ...own, [CUSTOM, "Custom\u2026"]], own.length ? OWN : this.#words);
+    const own = range && !presets.includes(this.#words) ? [[OWN, this.#words ? nameOfRange(this.#words) : writeDays(range)]] : [];
+    fill(this.range, [["", say("All time")], ...presets.map((words) => [words, nameOfRange(words)]), ...own, [CUSTOM, say("Custom\u2026")]], own.length ? OWN : this.#words);
     fill(this.grain, [["", this.withoutGrain], ...grainsOf(date).map((each) => [each, `By ${each}`])], grain);
-    fill(this.compare, [["", "No comparison"], ...Object.entries(COMPARISONS).map(([kind, name]) => [kind, `vs. ${name}`])], compare);
+    fill(this.compare, [["", say("No comparison")], ...Object.entries(COMPARISONS).map(([kind, name]) => [kind, say(`vs. ${name}`)])], compare);
     this.fold.textContent = [this.range, ...(compare ? [this.compare] : [])].map(({ selectedOptions }) => selectedOptions[0].text).join(" ");
     this.date.classList.remove("chosen");
     this.anchor.hidden = !this.#words;

@@ -5,6 +5,8 @@
 // `date` names one of `cube.dates`, by default the first. `range` is a relative period in the words of the query API, or
 // {from, to} with two days; without it, all time counts. `compare` is "previous" or "year". Every key may be missing.
 // The node works out which days these are, see plan.js.
+import { writeDays } from "../model/format.js";
+import { hasCatalogue, hasText, say } from "../model/language.js";
 
 export const UNITS = ["day", "week", "month", "quarter", "year"];
 export const COMPARISONS = { previous: "previous period", year: "previous year" };
@@ -35,11 +37,22 @@ export const listDates = (cube) => cube.other_dates ?? cube.dates ?? [];
 
 export const wordsOf = (range) => (typeof range === "string" ? range : `${range.from} to ${range.to}`);
 
+// Returns the name of a relative period. A catalogue cannot have all that the node understands.
+export const nameOfRange = (words) => {
+  const name = words[0].toUpperCase() + words.slice(1);
+  if (!hasCatalogue || hasText(name)) return say(name);
+  if (words.endsWith(OF_LATEST)) return say("{period} as of latest data", { period: nameOfRange(words.replace(OF_LATEST, "")) });
+  const [, from, to] = /^([\d-]{10}) to ([\d-]{10})$/.exec(words) ?? [];
+  if (from) return writeDays({ from, to });
+  const [, count, units] = /^last (\d+) (.+)$/.exec(words) ?? [];
+  return hasText(`Last {count} ${units}`) ? say(`Last {count} ${units}`, { count: Number(count) }) : say("Custom period");
+};
+
 // Returns the `where` of a period. Its key is a name of the date that the filters in `others` do not use.
 export const filterOf = (cube, period, others = {}) => {
   if (!period?.range) return {};
   const date = dateOf(cube, period);
-  if (!date) throw new PeriodError(period.date ? `This cube has no date \u201c${period.date}\u201d.` : "This cube has no dates.");
+  if (!date) throw new PeriodError(period.date ? say("This cube has no date \u201c{date}\u201d.", { date: period.date }) : say("This cube has no dates."));
   return { [date.names.find((name) => !Object.hasOwn(others, name))]: { relative: wordsOf(period.range) } };
 };
 

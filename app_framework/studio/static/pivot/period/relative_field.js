@@ -2,7 +2,8 @@
 import { el } from "../dom.js";
 import { describeDays } from "../model/filter.js";
 import { post } from "../query/queries.js";
-import { OF_LATEST, PRESETS } from "./period.js";
+import { OF_LATEST, PRESETS, nameOfRange } from "./period.js";
+import { hasCatalogue, say } from "../model/language.js";
 
 const PATIENCE_MS = 250; // until typed words are sent to the node
 
@@ -18,8 +19,9 @@ const askForDays = async (cube, field, zone, filter, signal) => {
 export const relativeFieldOf = (cube, field, before, zone) => {
   const written = typeof before?.relative === "string" ? before.relative : field.unit === "day" ? "last 7 days" : PRESETS[field.unit][0];
   const words = written.endsWith(OF_LATEST) ? written.slice(0, -OF_LATEST.length) : written;
-  const common = PRESETS[field.unit];
-  const choice = el("select", {}, ...common.map((each) => new Option(each[0].toUpperCase() + each.slice(1), each)), new Option("Custom\u2026", ""));
+  // The node reads only English, so a translated dashboard has no input for words.
+  const common = hasCatalogue ? [...new Set([...PRESETS[field.unit], words])] : PRESETS[field.unit];
+  const choice = el("select", {}, ...common.map((each) => new Option(nameOfRange(each), each)), !hasCatalogue && new Option("Custom\u2026", ""));
   choice.value = common.includes(words) ? words : "";
   const custom = el("input", { type: "text", value: words, hidden: choice.value !== "", "aria-label": "Custom period", placeholder: "last 90 days", autocomplete: "off" });
   const latest = el("input", { type: "checkbox", checked: words !== written });
@@ -31,14 +33,14 @@ export const relativeFieldOf = (cube, field, before, zone) => {
     asked?.abort();
     asked = new AbortController();
     try {
-      note.textContent = `Now: ${describeDays(await askForDays(cube, field, zone, filter(), asked.signal))}`;
+      note.textContent = say("Now: {days}", { days: describeDays(await askForDays(cube, field, zone, filter(), asked.signal)) });
     } catch (error) {
       if (error.name === "AbortError") return;
       note.textContent = error.message.replace(/^where\.\S+: /, "");
       refusal = error.status === 400 ? note.textContent : null;
     }
   };
-  const place = el("fieldset", {}, el("legend", { class: "unseen" }, "Relative dates"), el("div", { class: "line" }, el("label", {}, "Period ", choice), custom), el("div", { class: "line" }, el("label", {}, latest, " Count from the last day with data")), note);
+  const place = el("fieldset", {}, el("legend", { class: "unseen" }, say("Relative dates")), el("div", { class: "line" }, el("label", {}, say("Period"), " ", choice), custom), el("div", { class: "line" }, el("label", {}, latest, " ", say("Count from the last day with data"))), note);
   place.addEventListener("input", ({ target }) => {
     if (target === choice && choice.value) custom.value = choice.value;
     custom.hidden = choice.value !== "";
@@ -47,7 +49,7 @@ export const relativeFieldOf = (cube, field, before, zone) => {
     later = setTimeout(preview, target === custom ? PATIENCE_MS : 0);
   });
   const read = () => {
-    if (refusal) throw new Error("Correct the period, or choose one from the list.");
+    if (refusal) throw new Error(say("Correct the period, or choose one from the list."));
     return filter();
   };
   return { place, read, preview };

@@ -6,6 +6,7 @@ import { lacksDays } from "../model/fields.js";
 import { compare, isNumeric, subtract } from "../model/format.js";
 import { markOutline, membersBelow } from "../tree/outline.js";
 import { RefusedError } from "./queries.js";
+import { say } from "../model/language.js";
 
 class Member {
   constructor(member, parent) {
@@ -78,7 +79,7 @@ export class Grid {
       if (onlyOrder || !line) continue;
       if (line.cells[column.slot]) {
         const name = [...columns, ...levels].find((_, level) => row[level] === null) ?? query.levels[0];
-        throw new RefusedError({ detail: `Several members of ${name} look the same here, such as missing and not a number. Leave ${name} out, or filter it.` }, 0);
+        throw new RefusedError({ detail: say("Several members of {level} look the same here, such as missing and not a number. Leave {level} out, or filter it.", { level: name }) }, 0);
       }
       line.cells[column.slot] = row;
       column.isAnswered = true;

@@ -11,6 +11,7 @@ import { rowsQuery, wholeQuery } from "../query/flat_query.js";
 import { RefusedError, post, toJson } from "../query/queries.js";
 import { lineageOf, nameInOutline, namesOf } from "../tree/outline.js";
 import { putOnClipboard, textCell } from "./clipboard.js";
+import { say } from "../model/language.js";
 
 export const XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 
@@ -23,17 +24,17 @@ export const save = (blob, name) => {
 };
 
 // Members in files do not depend on the language of the reader, unless the model has a format for them.
-const exact = (member) => (member === null ? NOT_AVAILABLE : String(member));
+const exact = (member) => (member === null ? say(NOT_AVAILABLE) : String(member));
 const exactWriterOf = (field) => (field.format || field.ranges ? writerOf(field) : exact);
 // A range is exported by its name. Other members keep their types.
-const memberIn = (field, member) => (field.ranges ? writerOf(field)(member) : (member ?? NOT_AVAILABLE));
+const memberIn = (field, member) => (field.ranges ? writerOf(field)(member) : (member ?? say(NOT_AVAILABLE)));
 
 // ---- the table as values ----
 
 // Returns the rows of a shown table as [{isTotal, values}]. The names of the rows come first, one for each of their levels.
 const valuesOf = ({ rows, columns, grid, layout, fields }) => rows.filter(({ isMore, isBlank, others }) => (!isMore || others) && !isBlank).map(({ row, others }) => {
-  const names = [...lineageOf(row).map((each, at) => nameInOutline(each, memberIn(fields.get(layout.rows[at]), each.member))), ...(others ? ["Others"] : [])];
-  const above = layout.rows.slice(names.length).map((_, at) => (at === 0 && !others ? "Total" : ""));
+  const names = [...lineageOf(row).map((each, at) => nameInOutline(each, memberIn(fields.get(layout.rows[at]), each.member))), ...(others ? [say("Others")] : [])];
+  const above = layout.rows.slice(names.length).map((_, at) => (at === 0 && !others ? say("Total") : ""));
   const outline = row.indent === undefined ? {} : { depth: row.indent + (others ? 1 : 0) };
   return { isTotal: above.length > 0 && !others, ...outline, values: [...names, ...above, ...columns.map((column) => grid.value(others ?? row, column) ?? null)] };
 });
@@ -44,7 +45,7 @@ const headsOf = ({ columns, layout, fields }) => {
   const hasMeasures = layout.values.length > 1 || !layout.columns.length;
   const lines = layout.columns.map((name, level) => {
     const write = exactWriterOf(fields.get(name));
-    const texts = columns.map(({ member }) => (member.depth > level ? nameInOutline(lineageOf(member)[level], write(member.path[level])) : member.depth === level ? "Total" : ""));
+    const texts = columns.map(({ member }) => (member.depth > level ? nameInOutline(lineageOf(member)[level], write(member.path[level])) : member.depth === level ? say("Total") : ""));
     const paths = columns.map(({ member }) => JSON.stringify(member.path.slice(0, level + 1)) + (member.depth <= level));
     return hasMeasures || level < layout.columns.length - 1 ? texts.map((text, at) => (at && paths[at] === paths[at - 1] ? "" : text)) : texts;
   });
@@ -53,9 +54,9 @@ const headsOf = ({ columns, layout, fields }) => {
 };
 
 // What an answer lacks, as a sentence; empty if it lacks nothing.
-const remarkOf = (answer, { marks } = {}) => [answer.partial && `Partial. ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
+const remarkOf = (answer, { marks } = {}) => [answer.partial && `${say("Partial.")} ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
 // Programs read plain cells, so these have a line about periods only if it explains a comparison.
-const lastLineOf = (answers, { grid }) => [remarkOf(answers[0], grid.earlier ? grid : {}), ...listHints(answers)].filter(Boolean).join(" ");
+const lastLineOf = (answers, { grid }) => [remarkOf(answers[0], grid.earlier ? grid : {}), ...listHints(answers, grid.fields)].filter(Boolean).join(" ");
 
 const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ["cube", cube.caption],
@@ -85,14 +86,22 @@ const inWorkbook = (value, { role, type }) => {
   return role === "measure" || value.replace(/\D/g, "").replace(/^0+|0+$/g, "").length <= 15 ? Number(value) : value;
 };
 
-// Returns the table as a workbook, which the node writes. `shown` is what the page shows.
-export const workbookOf = async (table, shown) => {
+// Returns the cells of a table for a worksheet, with the field of each column.
+export const sheetOf = (table) => {
   const { layout, fields } = table;
-  const levels = layout.rows.map((name) => typeOf(fields.get(name)));
-  const columns = [...levels, ...table.columns.map(({ measure }) => typeOf(fields.get(layout.values[measure])))];
-  const rows = valuesOf(table).map((row) => ({ ...row, values: row.values.map((value, at) => inWorkbook(value, columns[at])) }));
-  const document = { name: shown.cube.caption, columns, heads: headsOf(table), rows, about: Object.fromEntries(aboutOf({ ...shown, layout, fields })) };
-  const answer = await request(`/studio/cubes/${encodeURIComponent(shown.cube.name)}/workbook`, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(document) });
+  const names = [...layout.rows, ...table.columns.map(({ measure }) => layout.values[measure])];
+  return { fields: names.map((name) => fields.get(name)), heads: headsOf(table), rows: valuesOf(table) };
+};
+
+// Returns the table as a workbook. `shown` is what the page shows.
+export const workbookOf = (table, shown) => requestWorkbook(shown.cube, { ...sheetOf(table), name: shown.cube.caption, about: Object.fromEntries(aboutOf({ ...shown, layout: table.layout, fields: table.fields })) });
+
+// Returns a worksheet as a workbook, which the node writes.
+export const requestWorkbook = async (cube, { fields, ...sheet }) => {
+  const columns = fields.map(typeOf);
+  const rows = sheet.rows.map((row) => ({ ...row, values: row.values.map((value, at) => inWorkbook(value, columns[at])) }));
+  const document = { ...sheet, columns, rows };
+  const answer = await request(`/studio/cubes/${encodeURIComponent(cube.name)}/workbook`, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(document) });
   if (!answer.ok) throw new RefusedError(await answer.json(), answer.status);
   return answer.blob();
 };
@@ -101,7 +110,7 @@ export const workbookOf = async (table, shown) => {
 export const cellsOf = (table, answers) => {
   const { columns, layout, fields, numeric } = table;
   const heads = headsOf({ ...table, layout: { ...layout } });
-  const path = ({ member }) => [...namesOf(member, (each, at) => memberIn(fields.get(layout.columns[at]), each)), ...(member.depth < layout.columns.length ? ["Total"] : [])];
+  const path = ({ member }) => [...namesOf(member, (each, at) => memberIn(fields.get(layout.columns[at]), each)), ...(member.depth < layout.columns.length ? [say("Total")] : [])];
   const isPlain = layout.values.length === 1 && layout.columns.length > 0;
   const names = columns.map((column) => [...(layout.columns.length ? path(column) : []), ...(isPlain ? [] : [fields.get(layout.values[column.measure]).caption])].join(" / "));
   const isNumber = [...layout.rows.map(() => false), ...columns.map(({ measure }) => numeric[measure])];

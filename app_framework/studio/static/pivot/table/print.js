@@ -2,6 +2,7 @@
 // fit beside each other continue in a further table, with the names of the rows again.
 import { el } from "../dom.js";
 import { VECTOR_CHARS } from "./vector.js";
+import { say } from "../model/language.js";
 
 const CELLS_MAX = 100_000;
 const [PAGE_CHARS, PADDING_CHARS, NAME_CHARS_MAX] = [112, 3, 36]; // of upright paper, in the font of pivot.css for printing
@@ -27,7 +28,7 @@ export const printWhole = (table, place) => {
   const fill = () => {
     if (!table.table) return place.replaceChildren();
     const rows = table.rows.slice(0, Math.max(1, Math.floor(CELLS_MAX / Math.max(1, table.columns.length))));
-    const cut = rows.length < table.rows.length ? [el("p", {}, `Only the first ${rows.length.toLocaleString()} of ${table.rows.length.toLocaleString()} rows are printed. Export the table to get all of them.`)] : [];
+    const cut = rows.length < table.rows.length ? [el("p", {}, say("Only the first {count} of {total} rows are printed. Export the table to get all of them.", { count: rows.length, total: table.rows.length }))] : [];
     return place.replaceChildren(el("h2", {}, table.caption), ...cut, ...partsOf(table, rows).map(([first, end]) => table.copyOf(rows.length, first, end)));
   };
   const paper = matchMedia("print");

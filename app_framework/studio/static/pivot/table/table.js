@@ -8,6 +8,7 @@ import { isNumeric, writerOf, writerOfColumn } from "../model/format.js";
 import { makeSplitter } from "../model/labels.js";
 import { stylersOf } from "./styles.js";
 import { isVector, makeVectorDrawer } from "./vector.js";
+import { say } from "../model/language.js";
 
 const CELLS_WHOLE = 10_000;
 const CELLS_AT_ONCE = 1_500;
@@ -189,7 +190,7 @@ export class Table {
   get caption() {
     const names = (list) => list.map((name) => this.fields.get(name).caption).join(", ");
     const by = names([...this.layout.rows, ...this.layout.columns]);
-    return names(this.layout.values) + (by ? ` by ${by}` : "");
+    return by ? say("{values} by {levels}", { values: names(this.layout.values), levels: by }) : names(this.layout.values);
   }
 
   // ---- headings ----
@@ -200,7 +201,7 @@ export class Table {
     const lines = Array.from({ length: levels.length + (hasMeasures ? 1 : 0) }, () => el("tr"));
     const corner = el("th", { scope: "col", rowspan: lines.length, class: "corner", "data-c": -1, "aria-sort": this.#direction(null) });
     if (!hasMeasures) corner.append(el("span", { class: "what" }, this.fields.get(values[0]).caption));
-    corner.append(el("span", {}, captionOfLevels(rows, this.fields) || (hasMeasures ? "" : "All")));
+    corner.append(el("span", {}, captionOfLevels(rows, this.fields) || (hasMeasures ? "" : say("All"))));
     this.#reach(corner, -1, -1);
     lines[0].append(corner);
     const space = (columns) => {
@@ -242,7 +243,7 @@ export class Table {
       colspan: end - at > 1 ? end - at : null,
       rowspan: isTotal && levels.length - level > 1 ? levels.length - level : null,
       class: isTotal ? "total" : shown.member === null ? "missing" : null,
-    }, isTotal ? "Total" : nameInOutline(shown, this.name[1][level](shown.member)));
+    }, isTotal ? say("Total") : nameInOutline(shown, this.name[1][level](shown.member)));
     const isLast = isTotal || level === levels.length - 1;
     if (!isTotal && this.grid.marks?.isMarked("columns", shown)) head.classList.add("incomplete");
     if (!isTotal) head.dataset.path = JSON.stringify(shown.path);
@@ -269,8 +270,8 @@ export class Table {
     const line = el("tr", { "data-line": at, "aria-rowindex": at + 2, class: row.depth === 0 && !isMore ? "total" : hasMembers ? "group" : null });
     const head = el("th", { scope: "row", class: `depth-${Math.min(depth, 9)}` });
     if (isMore) {
-      head.append(el("span", { class: "more" }, others ? "Others" : "More \u2026"));
-      head.title = "Show these rows";
+      head.append(el("span", { class: "more" }, others ? say("Others") : say("More \u2026")));
+      head.title = say("Show these rows");
       if (!others) head.colSpan = this.right - this.left + 1;
       this.#reach(head, at, -1);
       line.append(head);
@@ -281,7 +282,7 @@ export class Table {
       head.append(el("span", { class: "toggle", "aria-hidden": "true" }, isOpen ? "\u25be" : "\u25b8"));
     }
     const name = this.rowName(row);
-    head.append(row.depth && row.member === null ? el("span", { class: "missing" }, name) : name === "" ? el("span", { class: "missing" }, "(empty)") : this.#label(name));
+    head.append(row.depth && row.member === null ? el("span", { class: "missing" }, name) : name === "" ? el("span", { class: "missing" }, say("(empty)")) : this.#label(name));
     if (this.grid.marks?.isMarked("rows", row)) head.classList.add("incomplete");
     if (name.length > LONG_NAME) head.title = name;
     this.#reach(head, at, -1);
@@ -439,7 +440,7 @@ export class Table {
     const cell = (at, column) => {
       const line = this.rows[at];
       if (at < 0) return column < 0 ? captionOfLevels(this.layout.rows, this.fields) : this.nameOf(this.columns[column]);
-      if (column < 0) return line.isMore ? "Others" : this.rowName(line.row);
+      if (column < 0) return line.isMore ? say("Others") : this.rowName(line.row);
       const row = line.isMore ? line.others : line.row;
       const value = !row || line.isBlank ? null : (this.grid.value(row, this.columns[column]) ?? null);
       return value !== null && this.numeric[this.columns[column].measure] ? { number: value } : value;
@@ -450,13 +451,13 @@ export class Table {
 
   // The name of a row, as it is shown.
   rowName(row) {
-    return row.depth === 0 ? "Total" : nameInOutline(row, this.name[0][row.depth - 1](row.member));
+    return row.depth === 0 ? say("Total") : nameInOutline(row, this.name[0][row.depth - 1](row.member));
   }
 
   // The name of a column: its members and its measure.
   nameOf({ member, measure }) {
     const { columns, values } = this.layout;
-    const path = [...namesOf(member, (each, level) => this.name[1][level](each)), ...(member.depth < columns.length ? ["Total"] : [])];
+    const path = [...namesOf(member, (each, level) => this.name[1][level](each)), ...(member.depth < columns.length ? [say("Total")] : [])];
     return [...path, ...(values.length > 1 || !columns.length ? [this.fields.get(values[measure]).caption] : [])].join(" \u203a ");
   }
 

@@ -1,6 +1,7 @@
 // Shows a vector of numbers in a cell: a sparkline with its length. Copies and exports have all of its elements.
 import { el } from "../dom.js";
 import { isNumeric, writerOf } from "../model/format.js";
+import { say } from "../model/language.js";
 
 const [WIDTH, HEIGHT] = [96, 16]; // pixels
 
@@ -24,9 +25,9 @@ export const makeVectorDrawer = (field) => {
     const extremes = findExtremes(numbers, 0, numbers.length);
     const [low, high] = extremes;
     const gaps = numbers.filter((each) => !Number.isFinite(each)).length; // JSON has null for NaN, too
-    const title = extremes.length ? `From ${write(vector[low])} to ${write(vector[high])}` : "No numbers";
-    const length = `${vector.length.toLocaleString()} ${vector.length === 1 ? "value" : "values"}`;
-    const warning = gaps ? el("strong", {}, `${gaps.toLocaleString()} missing `) : null;
+    const title = extremes.length ? say("From {from} to {to}", { from: write(vector[low]), to: write(vector[high]) }) : say("No numbers");
+    const length = vector.length === 1 ? say("1 value") : say("{count} values", { count: vector.length });
+    const warning = gaps ? el("strong", {}, `${say("{count} missing", { count: gaps })} `) : null;
     return el("span", { class: "vector", title }, warning, drawSparkline(numbers, numbers[low] ?? 0, numbers[high] ?? 0, title), length);
   };
 };

@@ -1,7 +1,6 @@
 // The outline of a tree. In an answer, a short branch repeats its last node on the levels below it, and so do the rows of a
 // node that has children. A table shows the first not at all, and the second once, as "Expenses (own)".
-
-const OWN = "(own)";
+import { say } from "../model/language.js";
 
 // Marks the members below the root of the rows or of the columns. `levels` are their levels. Afterwards each member has
 // `last`, its last repetition, whose children are shown as its own; `indent`, its depth without repetitions; and `isOwn`.
@@ -29,7 +28,7 @@ export const membersBelow = (member, { all }, count) => {
 };
 
 // Returns the name of a member, given the text of its node.
-export const nameInOutline = ({ isOwn, isRepeated }, text) => (isRepeated ? "" : isOwn ? `${text} ${OWN}` : text);
+export const nameInOutline = ({ isOwn, isRepeated }, text) => (isRepeated ? "" : isOwn ? say("{member} (own)", { member: text }) : text);
 
 // Returns the members from the top down to one, or down to its last repetition.
 export const lineageOf = (member) => {
