@@ -5,6 +5,7 @@ import pytest
 from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
+from app_framework.olap import change_explanation
 from app_framework.testing import Client, ContextRunner
 from tests.olap.access.couriers import call_tool
 from tests.studio.shop import AUTO
@@ -36,6 +37,7 @@ schemas:
         measures:
           variance: {formula: "coalesce(sold, 0) - coalesce(target, 0)"}
 """
+NO_REST = {"members": 0, "change": 0}
 MONTHS = {"from": {"month": 1}, "to": {"month": 2}}
 DAYS = {"from": {"date": {"to": "2025-01-31"}}, "to": {"date": {"from": "2025-02-01"}}}
 
@@ -58,6 +60,32 @@ def list_effects(response):
     assert response.status_code == 200, response.text
     levels = response.json()["levels"]
     return {level["level"]: {one["member"]: one["effect"] for one in level["members"]} for level in levels}
+
+
+@pytest.mark.parametrize("limit", [1, 5])
+@pytest.mark.parametrize("wrapped", [False, True])
+def test_a_member_without_a_ratio_has_its_effect(client, limit, wrapped):
+    define = {
+        "cups": {"filter": "orders", "where": {"item": "cup"}},
+        "ratio": {"formula": "sold / cups"},
+        "wrapped": {"filter": "ratio", "where": {"shop": ["ann", "bob"]}},
+    }
+    request = MONTHS | {"levels": ["item"], "define": define, "limit": limit}
+    response = explain(client, "wrapped" if wrapped else "ratio", request)
+    assert list_effects(response) == {"item": dict([("tea", 21), ("cup", -1)][:limit])}
+    assert response.json()["levels"][0]["rest"] == ({"members": 1, "change": -1} if limit == 1 else NO_REST)
+
+
+def test_a_hint_says_that_too_many_members_have_no_ratio(client, monkeypatch):
+    monkeypatch.setattr(change_explanation, "COMPUTED_MAX", (0, 0))
+    define = {"cups": {"filter": "orders", "where": {"item": "cup"}}, "ratio": {"formula": "sold / cups"}}
+    response = explain(client, "ratio", MONTHS | {"levels": ["item"], "define": define})
+    assert "Level 'item' has more than 0 members with rows and no value" in response.json()["hints"][0]
+
+
+def test_a_member_without_a_ratio_of_two_parts_has_its_effect(client):
+    request = MONTHS | {"levels": ["shop"], "define": {"ratio": {"formula": "target / orders"}}}
+    assert list_effects(explain(client, "ratio", request))["shop"]["cem"] == pytest.approx(50 / 3)
 
 
 def test_a_level_from_a_measure_explains_a_change_although_another_part_lacks_it(client):
