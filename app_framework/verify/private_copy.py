@@ -19,7 +19,7 @@ from app_framework.database.model.schema import Table
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.calculation import Lookup
-from app_framework.olap.model.cube_model import CalculatedMeasure
+from app_framework.olap.model.cube_model import CalculatedMeasure, built_on
 from app_framework.olap.model.definition import AggregatesDefinition, CubeDefinition, LevelDefinition, OrderDefinition
 from app_framework.verify.naive_model import TIMES
 
@@ -72,7 +72,8 @@ class PrivateCopy:
         def read(cursor: Cursor, view: DataView) -> tuple[dict[str, ArrowStream], ArrowStream]:
             # Of a cube that shows only some rows to a user, these are the rows.
             some = partial(_sample_rows, cursor, cube.model.joins.at(view.sources).sources, seed)
-            others = {name: some(name, REFERENCED_MAX) for name in tables if name != self._base.name}
+            copied = [name for name, table in tables.items() if name != self._base.name and not table._engine]
+            others = {name: some(name, REFERENCED_MAX) for name in copied}
             first = some(self._base.name, rows_max, f"% {LATER} <> 0")
             return {self._base.name: first, **others}, some(self._base.name, rows_max // LATER, f"% {LATER} = 0")
 
@@ -145,6 +146,17 @@ class PrivateCopy:
         for cube in filter(None, self._variants.values()):
             cube.close()
         self._database.close()
+
+
+def find_refused_measures(cube: Cube) -> dict[str, str]:
+    """Return the measures that are built on a lookup in an engine, each with the reason. A copy lacks these rows."""
+    refused = {}
+    for name in cube.model.measure_names:
+        for measure in built_on([name], cube.model.measures):
+            step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+            if isinstance(step, Lookup) and step._engine:
+                refused[name] = f"the cube refuses its `lookup` in table {step.table!r} of engine {step._engine!r}"
+    return refused
 
 
 def _vary(definition: CubeDefinition, variant: Variant, raw: RawRows) -> CubeDefinition:

@@ -24,7 +24,7 @@ from app_framework.verify.gathered_rows import GatheredCube
 from app_framework.verify.laws.counterparts import Counterpart, check_laws
 from app_framework.verify.laws.pairs import PairLaws
 from app_framework.verify.naive_model import TIMES, NaiveLevel
-from app_framework.verify.private_copy import PrivateCopy
+from app_framework.verify.private_copy import PrivateCopy, find_refused_measures
 from app_framework.verify.random_queries import QueryGenerator, Topics
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.report import Report
@@ -96,6 +96,8 @@ class Verification:
         self._queries_max = questions_max or math.inf
         self._chance = Random(seed)  # noqa: S311 - it chooses the cells that are compared
         self._report = Report(subject.cube.name, seed)
+        self._refused = find_refused_measures(subject.cube) if isinstance(subject, PrivateCopy) else {}
+        self._report.not_checked |= self._refused
         self._sizes: dict[str, int] = {}
         self._is_hurried = False
         self._time_zone = OWN_ZONE
@@ -115,7 +117,7 @@ class Verification:
         topics = self._topics()
         seed = self._report.seed
         self._generator = QueryGenerator(topics, Random(seed))  # noqa: S311
-        pairs = PairLaws(self._subject.cube, self._raw, topics, Random(seed), self._query)  # noqa: S311
+        pairs = PairLaws(self._subject.cube, self._raw, topics, Random(seed), self._query, self._refused)  # noqa: S311
         self._asking = time.monotonic()  # copying the rows takes no time from the queries
         changes = self._subject.changes  # rows are added, and then some are removed
         if not changes:
@@ -204,7 +206,7 @@ class Verification:
                 self._report.not_checked[level.name] = level.reason
             elif len(found) <= MEMBERS_MAX:
                 members[level.name] = [in_json(member) for member in found]
-        measures = [name for name in model.measures if self._is_verified(name)]
+        measures = [name for name in model.measures if name not in self._refused and self._is_verified(name)]
         kinds: dict[str, list[str]] = {}
         for name in measures:
             kinds.setdefault(model.measures[name].kind, []).append(name)

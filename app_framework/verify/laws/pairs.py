@@ -5,7 +5,7 @@ They need no naive statement, so they also cover lookups and Python functions.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import closing
 from datetime import date, datetime, timedelta
 from itertools import cycle
@@ -48,10 +48,17 @@ class PairLaws:
         topics: the names and members that queries can contain.
         chance: decides the queries.
         read: parses a query document for the verified version.
+        left_out: the measures that no query uses.
     """
 
     def __init__(
-        self, cube: Queryable, raw: RawRows, topics: Topics, chance: Random, read: Callable[[QueryDocument], CubeQuery]
+        self,
+        cube: Queryable,
+        raw: RawRows,
+        topics: Topics,
+        chance: Random,
+        read: Callable[[QueryDocument], CubeQuery],
+        left_out: Collection[str] = (),
     ) -> None:
         self._cube = cube
         self._topics = topics
@@ -74,7 +81,8 @@ class PairLaws:
         self._measures = [
             name
             for name in statement.measures
-            if not any("ignore" in measure.options for measure in statement.built_on(name))
+            if name not in left_out
+            and not any("ignore" in measure.options for measure in statement.built_on(name))
             and not any(
                 level in raw.model.slicing or level.dimension in times for level in statement.fixed_levels(name)
             )

@@ -17,6 +17,7 @@ from app_framework.errors import UserError
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.olap import Manager, QueryError
 from app_framework.testing import ContextRunner
+from app_framework.verify import verify
 from tests.engines import shop
 from tests.engines.one_table import asked
 from tests.engines.postgresql.databases import ForeignDatabase
@@ -86,6 +87,14 @@ def test_a_lookup_in_another_place_refuses_only_its_queries(
         assert asked(context) == [(120,)]
         with pytest.raises(QueryError, match="table 'rates', which is in engine 'w'"):
             asked(context, measures=["euros"])
+
+
+def test_a_verification_leaves_out_only_the_refused_lookups(database: ForeignDatabase, files: dict[str, Path]) -> None:
+    with shop.configure({"orders": files["orders"], "rates": "w/rates"}, w=database.address).run() as context:
+        report = verify(context[Manager].cube("c"), questions_max=10)
+    assert report.difference is None
+    assert report.answers > 0
+    assert "table 'rates' of engine 'w': rate, first_rate, converted, euros." in str(report)
 
 
 @pytest.mark.parametrize("is_of_part", [True, False])
