@@ -16,7 +16,8 @@ from app_framework.engines.errors import EngineUnavailableError
 from app_framework.engines.health import EngineHealth
 from app_framework.engines.rows import EngineRows
 from app_framework.errors import UserError
-from app_framework.olap import Drillthrough, Manager
+from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
+from app_framework.olap.execution import cube_reader
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import ContextRunner
 from tests.engines.one_table import asked, over, runner
@@ -234,6 +235,26 @@ def test_a_declared_type_has_the_exact_values_or_refuses(
             with pytest.raises(UserError, match="column 'v' has a value that does not fit"):
                 context[Manager].cube("c").drillthrough_sync(Drillthrough())
             assert asked(context, measures=["most"], where={"id": 1}) == [(values[-1],)]
+
+
+@pytest.mark.parametrize("is_restricted", [False, True])
+def test_a_value_that_is_corrected_meanwhile_is_no_internal_error(
+    database: ForeignDatabase, monkeypatch: pytest.MonkeyPatch, is_restricted: bool
+) -> None:
+    create_numbers(database)
+    database.execute("INSERT INTO numbers VALUES (1, 0.125)")
+    diagnose = cube_reader.diagnose
+
+    def correct_and_diagnose(*arguments: Any) -> Exception:
+        database.execute("UPDATE numbers SET v = 1")
+        return diagnose(*arguments)
+
+    monkeypatch.setattr(cube_reader, "diagnose", correct_and_diagnose)
+    with declare(database.address, {"v": "decimal(6,2)"}).run() as context:
+        whole = context[Manager].cube("c")
+        cube = whole.readable(ReadablePart(({"id": 1},))) if is_restricted else whole
+        with pytest.raises(QueryError, match="a value does not fit" if is_restricted else "column 'v' has a value"):
+            cube.query_sync(CubeQuery(["total"]))
 
 
 def test_the_start_advises_to_declare_a_type(database: ForeignDatabase, caplog: pytest.LogCaptureFixture) -> None:
