@@ -4,14 +4,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from app_framework.database.model.quoting import quote
 from app_framework.inference import column_words as w
 from app_framework.inference.column_words import has_word
 from app_framework.inference.profile import ColumnProfile, Reader
-from app_framework.inference.roles import ColumnRole, Use
+from app_framework.inference.roles import RUNNING_BALANCE, ColumnRole, Use
 
 _CODES = (
     "AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BRL BSD BTN BWP BYN BZD CAD CDF "
@@ -28,6 +29,8 @@ _WORDS = frozenset(
     {"ALL", "AMD", "BOB", "COP", "CUP", "GEL", "MAD", "MOP", "PEN", "PHP", "RON", "RUB", "SOS", "TOP", "TRY"}
 )
 """The codes that are also words or names. They alone prove nothing."""
+_SIGN = re.compile(r"[$\u00a3\u00a5\u20a0-\u20bf]|(?<![^\W\d_])(?:euro|dollar|yen|franc)s?(?![^\W\d_])", re.IGNORECASE)
+"""A currency in a name, other than by its code."""
 CODES_SHARE_MIN = 0.75
 """The share of a column's values that must be codes. The others may be withdrawn ones, or words for none."""
 
@@ -38,7 +41,8 @@ class MixedCurrencies:
 
     column: str
     codes: Sequence[str]
-    amounts: Sequence[str]
+    amounts: Sequence[str]  # those that are in these by their names or their roles
+    further: Sequence[str]  # the other summed numbers without a currency of their own
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,14 +54,16 @@ class JoinedColumns:
 
 
 def find_mixed_currencies(
-    reader: Reader, table: str, roles: Collection[ColumnRole], joined: Iterable[JoinedColumns] = ()
+    reader: Reader, table: str, roles: Collection[ColumnRole], joined: Iterable[JoinedColumns], summed: Collection[str]
 ) -> list[MixedCurrencies]:
     """Return the columns with several currencies that have amounts beside them.
 
     A table without a currency of its own has that of the `joined` tables, as payments have that of their accounts.
+    The `summed` columns count as amounts whatever their roles are.
     """
     numbers = [role for role in roles if role.role in (Use.SUM, Use.MEAN)]
-    if not numbers:
+    sums = [replace(role, role=Use.SUM) for role in roles if role.column.name in summed and role.column.is_number]
+    if not (numbers or sums):
         return []
     currencies = [*_list_currencies(reader, JoinedColumns(quote(table), [role.column for role in roles]))]
     if not currencies:
@@ -65,8 +71,18 @@ def find_mixed_currencies(
     named = {column.name: _list_namesakes(column, numbers) for column, _ in currencies}
     of_others = {name for names in named.values() for name in names}
     money = [name for name in _list_money(numbers) if name not in of_others]
-    mixed = (MixedCurrencies(column.name, codes, named[column.name] or money) for column, codes in currencies)
-    return [found for found in mixed if len(found.codes) > 1 and found.amounts]
+    unnamed = [role for role in sums if not _SIGN.search(role.column.label)]
+    summed_money = [name for name in _list_money([*numbers, *unnamed]) if name not in of_others]
+    unclaimed = [role.column.name for role in unnamed if role.column.name in summed_money]
+    mixed = []
+    for column, codes in currencies:
+        amounts = named[column.name] or money
+        # A column of currencies without namesakes is that of all other amounts.
+        is_only_choice = not named[column.name] or all(named.values())
+        further = [name for name in unclaimed if is_only_choice and name not in amounts]
+        if len(codes) > 1 and (amounts or further):
+            mixed.append(MixedCurrencies(column.name, codes, amounts, further))
+    return mixed
 
 
 def _list_currencies(reader: Reader, table: JoinedColumns) -> Iterator[tuple[ColumnProfile, list[str]]]:
@@ -115,7 +131,8 @@ def _list_money(numbers: Sequence[ColumnRole]) -> list[str]:
         column = role.column
         is_price = has_word(column.words, w.AMOUNTS | w.PRICES)
         is_quantity = has_word(column.words, w.QUANTITIES) or "count" in column.words
-        if is_quantity or _names_currency(column) or (role.role is Use.MEAN and not is_price):
+        is_balance = role.reason == RUNNING_BALANCE and has_word(column.words, w.TOTALS)
+        if is_quantity or _names_currency(column) or (role.role is Use.MEAN and not (is_price or is_balance)):
             continue
         is_count = column.kind == "integer" and w.is_count(column.words) and not is_price
         (counts if is_count else money).append(column.name)

@@ -215,8 +215,9 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
             cube.reasons.update({("dimensions", name, *path): reason for path, reason in dimension.reasons.items()})
     profiles = (other.table.profile for other in referred)
     joined = (JoinedColumns(quote(profile.name), profile.columns.values()) for profile in profiles)
-    currencies = find_mixed_currencies(reader, base.profile.name, base.roles.values(), joined)
-    mixed = {name for found in currencies for name in found.amounts}
+    summable = {role.column.name for role in base.having(Use.SUM, Use.MEAN)}  # an average may be switched to a sum
+    currencies = find_mixed_currencies(reader, base.profile.name, base.roles.values(), joined, summable)
+    mixed = {name for found in currencies for name in (*found.amounts, *found.further)}
     builder.add_measures(mixed)
     for column_role in base.having(Use.OMITTED):
         if column_role.column.type.family == "array" and column_role.column.type.element.family == "float":

@@ -12,6 +12,7 @@ from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
 from app_framework.inference import column_words as w
+from app_framework.inference.balances import find_balances
 from app_framework.inference.column_words import has_word
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile, sample
 
@@ -48,6 +49,7 @@ SPREADSHEET_DAYS = range(10_000, 73_051)
 """The numbers with which spreadsheets store the days from 1927 to 2099."""
 SPREADSHEET_DATE = "days since 1899-12-30, as spreadsheets store dates"
 IN_DOUBT = "nothing suggests that it can be summed"
+RUNNING_BALANCE = "a running balance, which cannot be summed"
 
 _PARTS: Mapping[str, tuple[str, int, int]] = MappingProxyType(
     {
@@ -74,7 +76,13 @@ def find_roles(reader: Reader, table: TableProfile) -> dict[str, ColumnRole]:
     """Return the role of each column of a table."""
     first = next(iter(table.columns), None)
     roles = {name: _choose_role(column, table, is_first=name == first) for name, column in table.columns.items()}
-    return roles | {role.column.name: role for role in _classify_prices(reader, table, roles.values())}
+    roles |= {role.column.name: role for role in _classify_prices(reader, table, roles.values())}
+    summable = [role.column for role in roles.values() if role.role is Use.SUM or role.reason == IN_DOUBT]
+    accounts = [
+        role.column for role in roles.values() if role.role in (Use.LEVEL, Use.ID) and not role.column.is_unique
+    ]
+    balances = find_balances(reader, table, summable, accounts)
+    return roles | {column.name: ColumnRole(column, Use.MEAN, RUNNING_BALANCE) for column in balances}
 
 
 def _choose_role(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:

@@ -28,6 +28,7 @@ from app_framework.notebook.inputs import UNNAMED, Inputs, InputTables, prepare_
 from app_framework.notebook.pages import NotebookPages
 from app_framework.notebook.saved_rows import ModelWithRows
 from app_framework.olap import Cube, Manager
+from app_framework.studio.cube_warnings import CubeWarnings
 from app_framework.studio.opened_model import OpenedModel
 from app_framework.web.app import Routes
 
@@ -62,8 +63,11 @@ class NotebookNode:
             self.url = context.addresses["http"]
             self.client = stack.enter_context(connect(self.url, failover=False))
             self.model.application.cube.omitted.update(tables.omitted)
+            name = self.model.application.cube.name
+            warnings = self.run(context[CubeWarnings].find(self.manager, name, self.model))
+            counted = context[CubeWarnings].count_files(self.manager, name, warnings)
             text = summary(
-                self.model.application, tables.opened.files.list_warnings(), for_python=True, converted=tables.converted
+                self.model.application, warnings, counted=counted, for_python=True, converted=tables.converted
             )
             self.summary = _write_as_arguments(text)
             self._stack = stack.pop_all()
@@ -159,6 +163,11 @@ def _list_sources(tables: InputTables, pages: NotebookPages) -> Sequence[type]:
         def opened_model(self, inferred: InferredApplication, database: Database) -> OpenedModel:
             """The model that Python and the Studio both change."""
             return ModelWithRows(inferred, database, tables.frames.keys(), tables.opened.files)
+
+        @bean
+        def cube_warnings(self, database: Database) -> CubeWarnings:
+            """The warnings for the summary and for the pages."""
+            return CubeWarnings(database, tables.opened.files, {})
 
         @bean
         def notebook_routes(self) -> Routes:

@@ -21,7 +21,9 @@ class AcceptedWarnings:
         self._keys = frozenset(map(_normalise, self.entries))
 
     def __contains__(self, warning: ModelWarning) -> bool:
-        if not self._keys.isdisjoint(map(_normalise, (warning.id, warning.text, *warning.other_texts))):
+        if not self._keys.isdisjoint(
+            map(_normalise, (warning.id, warning.former_id, warning.text, *warning.other_texts))
+        ):
             return True
         return bool(warning.former_parts) and self._keys.issuperset(map(_normalise, warning.former_parts))
 

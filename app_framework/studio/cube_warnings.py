@@ -12,6 +12,7 @@ from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot import Lifecycle
+from app_framework.inference.opened.headlines import group_warnings, write_headline
 from app_framework.inference.opened.model_warnings import Converted, WarningFinder
 from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.opened.warning_kinds import ModelWarning, describe_counted_files, rank_warnings
@@ -106,12 +107,14 @@ class CubeWarnings:
             if may_edit and can_be_accepted(warning):
                 shown["id"] = warning.id
             lists.setdefault("accepted" if warning in accepted else "warnings", []).append(shown)
+        groups = group_warnings(warning for warning in visible if warning not in accepted)
         own = _list_tables(cubes[name])
         of_others = {table for cube in cubes.values() for table in _list_tables(cube)} - own
         files = self._finder.files.list_files()
         counted = self.count_files(manager, name, visible) if readable >= own else ""
         return {
             **lists,
+            **({"headlines": {kind: write_headline(group) for kind, group in groups.items()}} if groups else {}),
             **({"counted": counted} if counted else {}),
             "files": [{"table": table, "names": files[table]} for table in files if table in readable - of_others],
         }

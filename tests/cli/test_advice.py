@@ -158,7 +158,7 @@ def test_the_options_of_af_open_change_only_the_table_that_needs_them(
     told = opened(".", *options, "--set", "columns.people=double", "--save", "saved")
     assert told.splitlines()[:2] == ["sales: 6 rows, 3 columns, 2 files", "cities: 3 rows, 3 columns"]
     (warning,) = told.split("warning: ")[1:]
-    assert warning.startswith("sales-june.csv and sales-may.csv share 2 rows")
+    assert warning.startswith("2 rows are in more than one file\n  sales-june.csv and sales-may.csv share 2 rows")
     assert "columns: {people: double}" in (folder / "saved" / "application.yml").read_text()
 
 

@@ -18,7 +18,13 @@ def list_payments(header: str, codes: list[str]) -> list[str]:
 @pytest.mark.parametrize(
     ("header", "codes", "mixed", "first"),
     [
-        ("original_amount,original_cur,billing_amount,quantity", ["GBP", "HUF"], "original_amount", "billing_amount"),
+        (
+            "original_amount,original_cur,billing_amount,quantity",
+            ["GBP", "HUF"],
+            "original_amount, billing_amount",
+            "quantity",
+        ),
+        ("original_amount,original_cur,Billed ($),quantity", ["GBP", "HUF"], "original_amount", "quantity"),
         ("amount,ccy,amount_usd,quantity", ["usd", "eur", "jpy", ""], "amount", "amount_usd"),
         ("amount,unit,fee,quantity", ["EUR ", "CHF"], "amount, fee", "quantity"),
         ("amount,currency,fee,age", ["EUR", "CHF"], "amount, fee", "payments"),

@@ -217,6 +217,6 @@ def test_missing_values_of_a_dump_are_recognised_and_infinity_is_named(
         saved = yaml.safe_load(cube.save(tmp_path / "saved").read_text())
     assert saved["database"]["tables"]["dump"]["source"]["null-words"] == [r"\N"]
     (warning,) = capsys.readouterr().out.split("warning: ")[1:]
-    assert warning.startswith("column 'ratio' of dump has Infinity")
+    assert warning.splitlines()[1].startswith("  column 'ratio' of dump has Infinity")
     declared = Table("dump", Source("csv", (str(file),), settings=FileSettings(null_words=True, convert_texts=True)))
     assert loaded([declared])["dump"][0][0] == "1.5"

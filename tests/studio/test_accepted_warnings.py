@@ -54,7 +54,9 @@ def test_an_accepted_warning_moves_from_the_banner_to_the_model_and_back(runner,
         page.goto(f"{context.addresses['http']}/studio/cubes/sales/overview")
         banner = page.locator("[data-warnings]").get_by_role("group", name="Warnings")
         banner.get_by_role("button", name="Accept").click()
-        expect(page.locator("[data-warnings] summary")).to_have_text("1 of 2 files counted \u00b7 1 accepted warning")
+        expect(page.locator("[data-warnings] .warnings > details > summary")).to_have_text(
+            "1 of 2 files counted \u00b7 1 accepted warning"
+        )
         expect(banner).to_have_count(0)
         page.get_by_role("button", name="Edit model").click()
         accepted = page.get_by_role("list", name="Accepted warnings")
@@ -64,6 +66,25 @@ def test_an_accepted_warning_moves_from_the_banner_to_the_model_and_back(runner,
         page.keyboard.press("Escape")
         expect(banner).to_contain_text("The table staff")
         page.goto("about:blank")  # the shared page outlives this node, and would try to reconnect
+
+
+@pytest.mark.browser
+@needs_chromium
+def test_one_button_accepts_the_listed_warnings_of_a_kind(runner, tmp_path, page):
+    (tmp_path / "rooms.csv").write_text("room\nA\nB\n")
+    with (
+        runner.properties({"database.tables.rooms.source.csv": "rooms.csv"}).run() as context,
+        httpx.Client(base_url=context.addresses["http"], timeout=60) as client,
+    ):
+        page.goto(f"{context.addresses['http']}/studio/cubes/sales/overview")
+        banner = page.get_by_role("group", name="Warnings")
+        expect(banner.locator("summary.warning")).to_have_text(["2 tables are not in the cube"])
+        banner.get_by_role("button", name="Accept").click()
+        expect(banner).to_have_count(0)
+        first, _ = client.get(WARNINGS).json()["accepted"]
+        client.patch(MODEL, json={"restoreWarnings": [first["id"]]}).raise_for_status()
+        assert client.get(WARNINGS).json()["headlines"] == {"outside": "1 table is not in the cube"}
+        page.goto("about:blank")
 
 
 @pytest.mark.browser
@@ -109,11 +130,13 @@ def test_the_banner_says_first_how_many_files_count_and_folds_only_doubts(tmp_pa
         banner = page.get_by_role("group", name="Warnings")
         shown = [
             "7 of 8 files counted",
-            "spend-7.csv is not read",
-            "no value for amount",
+            "1 file is not read",
+            "no value for amount, area, code, kind",
             "June 2024 to July",
-            "share 28 rows",
+            "28 rows are in more than one file",
         ]
-        expect(banner.locator("p:visible")).to_contain_text(shown)
-        expect(banner.locator("summary")).to_contain_text("3 more warnings")
+        expect(banner.locator(":is(p, summary.warning):visible")).to_contain_text(shown)
+        expect(banner.get_by_text("share 28 rows")).to_be_hidden()
+        banner.get_by_text("28 rows are in more than one file").click()
+        expect(banner.get_by_text("share 28 rows")).to_be_visible()
         page.goto("about:blank")

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
-from app_framework.database.files.errors import setting
+from app_framework.database.files.errors import join_names, setting
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.parsing import notation as n
 from app_framework.database.parsing.notation import looks_like
@@ -22,6 +22,7 @@ _POWER = re.compile(r"-?[0-9.,]+[eE][0-9]{1,2}")
 _NO_DATE = re.compile(r"[0-9]{4}-[0-9]{2}|[0-9]{1,2}(?::[0-9]{2}){1,2}")
 """Months and durations, which have no type."""
 _CLOCK = re.compile(r"(?:,?\s+(?:\S{1,2}\s)?|T)[0-9]{1,2}[:.h][0-9]{2}\S{0,20}(?:\s\S{1,20}){0,2}$")
+_SETTINGS = re.compile(r"`[a-z-]+: [^`]+`(?: and `[a-z-]+: [^`]+`)*")
 _WEEKDAY = re.compile(r"^[^\W\d]{2,10}\.?,\s")
 
 
@@ -34,6 +35,18 @@ class ColumnNote:
     examples: tuple[str, ...] = ()  # the texts that it is about
     files: str = ""  # the names of the files that it is about
     advises_setting: bool = False  # whether a setting is known to give the column a type
+    # The settings of the whole source that the advice begins with, by their names in `FileSettings`.
+    source_settings: Mapping[str, object] = field(default_factory=dict, compare=False)
+
+    def protect(self, converted: Sequence[str], lost: Sequence[str]) -> ColumnNote:
+        """Return the note with an advice that keeps `converted` columns as text, and names those that become text."""
+        advice = self.advice
+        if converted:
+            keeping = setting("columns", dict.fromkeys(converted, "text"))
+            advice = _SETTINGS.sub(lambda found: f"{found[0]} and {keeping}", advice, count=1)
+        if lost:
+            advice = _SETTINGS.sub(lambda found: f"{found[0]} (which makes {join_names(lost)} text)", advice, count=1)
+        return replace(self, advice=advice)
 
 
 def advise_keeping(column: str) -> str:
@@ -61,6 +74,8 @@ def note_on_texts(
     settings: FileSettings,
     converts: Callable[[Collection[str], bool], bool],
     more_words: Callable[[], Iterable[str]],
+    *,
+    reads_words: bool,
 ) -> ColumnNote:
     """Return why a column is text although most of its values look like numbers or dates. Codes get no advice.
 
@@ -70,6 +85,7 @@ def note_on_texts(
         settings: the user's settings.
         converts: returns whether texts would get another type, with or without `convert-texts`.
         more_words: returns texts without digits among all rows, at most one more than `WORDS_MAX`.
+        reads_words: whether `null-words` applies. In JSON, it needs `convert-texts`.
     """
     kinds = {text: guess_kind(text) for text in seen}
     kind = next(
@@ -83,9 +99,8 @@ def note_on_texts(
     is_lenient = bool(settings.convert_texts)
     may_convert = values and not is_lenient and not all(map(str.isdecimal, seen))
     if may_convert and converts(seen, True) and not converts(seen, False):
-        return replace(
-            _explain_text_type(values, kind, f"Set `convert-texts: true`, or {keeping}"), advises_setting=True
-        )
+        note = _explain_text_type(values, kind, f"Set `convert-texts: true`, or {keeping}")
+        return replace(note, advises_setting=True, source_settings={"convert_texts": True})
     if not kind or len(others) >= len(values):
         return ColumnNote()
     are_codes = kind == "number" and _are_codes(values, others)
@@ -105,19 +120,28 @@ def note_on_texts(
         advice = f"Set `{short.setting}` if they are" if short else "Write all of them in the same way"
         if kind == "date" and not short:
             advice += ", such as 2024-12-31 23:59"
-        return _explain_text_type(values, kind, f"{advice}, or {keeping}")
+        note = _explain_text_type(values, kind, f"{advice}, or {keeping}")
+        return replace(note, source_settings={"date_format": short.day} if short else {})
     text = f"text because of {' and '.join(repr(value[:40]) for value in others[:3])}; the others are {kind}s"
     if are_codes:
         return ColumnNote(text)
     words = [*dict.fromkeys([*others, *more_words()])]
     if len(words) > WORDS_MAX or max(map(len, words)) > 40 or not converts(values, True):
         return ColumnNote(text, f"Correct these values, or {keeping}", tuple(others[:3]))
-    missing = setting("null-values", [*settings.null_values, *words])
-    if not is_lenient and not converts(values, False):
+    null_words = add_null_words(settings, words)
+    missing = setting("null-words", [*null_words])
+    changes: dict[str, object] = {"null_words": null_words}
+    if not is_lenient and not (reads_words and converts(values, False)):
         missing += " and `convert-texts: true`"
-    return ColumnNote(
-        text, f"Set {missing} if such values are missing ones, or {keeping}", tuple(words), advises_setting=True
-    )
+        changes["convert_texts"] = True
+    advice = f"Set {missing} if such values are missing ones, or {keeping}"
+    return ColumnNote(text, advice, tuple(words), advises_setting=True, source_settings=changes)
+
+
+def add_null_words(settings: FileSettings, words: Iterable[str]) -> tuple[str, ...]:
+    """Return the setting `null-words` with further words. Unlike `null-values`, it leaves columns of texts alone."""
+    known = settings.null_words if isinstance(settings.null_words, tuple) else ()
+    return (*dict.fromkeys([*known, *words]),)
 
 
 def _explain_text_type(values: Sequence[str], kind: str, advice: str) -> ColumnNote:

@@ -11,9 +11,11 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from functools import cache
+from typing import TYPE_CHECKING, Any
 
 from app_framework.database.files.errors import FileRefusedError, setting
+from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.parsing.notation import (
@@ -111,8 +113,10 @@ class ColumnReading:
 def _text(column: str, nulls: Collection[str], *, has_spaces: bool) -> str:
     """Return the SQL of a column's text, without surrounding spaces and words for nulls."""
     text = _trim_column(column) if has_spaces else quote(column)  # `trim` takes longer than all other checks
-    # No word begins with a digit. With `IN` or `OR`, the memory of the engine grows with the square of the columns.
+    # With `IN` or `OR`, the memory of the engine grows with the square of the columns.
     is_word = matches(text, "|".join(map(re.escape, sorted(nulls))))
+    if any("0" <= word <= ":" for word in nulls):  # otherwise, most texts need no search
+        return f"CASE WHEN NOT {is_word} THEN {text} END"
     return f"CASE WHEN {text} BETWEEN '0' AND ':' THEN {text} WHEN NOT {is_word} THEN {text} END" if nulls else text
 
 
@@ -200,7 +204,50 @@ class ColumnTypes:
             if own and not own.files and reading.type == VARCHAR and not reading.note.advises_setting:
                 reading = replace(reading, note=own.note)
             readings.append(replace(reading, nulls=column.nulls, has_spaces=column.has_spaces))
-        return self._add_files_to_notes(readings)
+        return self._add_files_to_notes(self._protect_other_columns(columns, readings))
+
+    def _protect_other_columns(
+        self, columns: Sequence[_Column], readings: Sequence[ColumnReading]
+    ) -> list[ColumnReading]:
+        """Return the columns with advice that was tried on the others. Those with advice of their own may change."""
+        others = [
+            (column, reading.type != VARCHAR)
+            for column, reading in zip(columns, readings, strict=True)
+            if column.type is None and not reading.note.advice
+        ]
+
+        @cache
+        def try_settings(settings: FileSettings) -> tuple[list[str], list[str]]:
+            converted = []
+            lost = []
+            for column, is_typed in others:
+                is_typed_then = self._would_convert(column, settings)
+                if is_typed_then == self._would_convert(column, self._settings):
+                    continue
+                if is_typed_then and not is_typed:
+                    converted.append(column.name)
+                elif is_typed and not is_typed_then:
+                    lost.append(column.name)
+            return converted, lost
+
+        protected = []
+        for reading in readings:
+            note = reading.note
+            if note.source_settings and try_settings.cache_info().currsize < SEARCHES_MAX:
+                changes: Mapping[str, Any] = note.source_settings
+                note = note.protect(*try_settings(replace(self._settings, **changes)))
+            protected.append(replace(reading, note=note))
+        return protected
+
+    def _would_convert(self, column: _Column, settings: FileSettings) -> bool:
+        """Return whether the known texts of a column have another type than text with some settings."""
+        nulls = (
+            self._nulls | missing_words(settings.null_words) if self._nulls or settings.convert_texts else self._nulls
+        )
+        texts = {text for text in column.seen if text.strip() not in nulls}
+        tried = self._column(column.name, replace(self._choice, settings=settings), nulls)
+        tried.add(texts)
+        return bool(texts and tried.possible)
 
     def _choose_by_file(self, columns: Sequence[_Column]) -> dict[str, ChosenNotations]:
         """Return the notations of each file, for the columns in which the files may differ."""
@@ -368,7 +415,9 @@ class ColumnTypes:
             found = self._reader.rows(f"{query} LIMIT {WORDS_MAX + 1}") if self._searches <= SEARCHES_MAX else []
             return [str(word) for (word,) in found if looks_like(str(word)) != "number"]
 
-        return note_on_texts(column.name, column.seen, self._settings, converts, more_words)
+        return note_on_texts(
+            column.name, column.seen, self._settings, converts, more_words, reads_words=bool(self._nulls)
+        )
 
     def _number(self, column: _Column, notation: Notation, decimal: str) -> ColumnReading:
         """Return a column of doubles, or of decimals if a double would lose digits of the file."""
@@ -382,9 +431,10 @@ class ColumnTypes:
             is_list = self._is_list(column)
             if not is_list and len({*map(len, column.seen)}) == 1:
                 return text
-            hint = setting("decimal", ",") if is_list else setting("thousands", notation.thousands)
+            name, sign = ("decimal", ",") if is_list else ("thousands", notation.thousands)
+            advice = f"Set {setting(name, sign)} if it is a number, or {keeping}"
             note = f"text because {example!r} may be a code or a list"
-            return replace(text, note=ColumnNote(note, f"Set {hint} if it is a number, or {keeping}", (example,)))
+            return replace(text, note=ColumnNote(note, advice, (example,), source_settings={name: sign}))
         if not column.is_long:
             if not column.has(",") and notation in _POINTS:
                 notation = replace(notation, read=numbers(".", strict=True).read)  # replacing nothing takes time, too

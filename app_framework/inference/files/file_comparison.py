@@ -19,15 +19,18 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError
 from app_framework.database.reading.file_table import FileReader
-from app_framework.inference.files.file_groups import DataFile
+from app_framework.inference.column_words import AMOUNTS, has_word
+from app_framework.inference.files.file_groups import DataFile, split_sheet
 from app_framework.inference.files.file_heads import read_head
 from app_framework.inference.files.file_periods import FilePeriods, Timeline, to_date
 from app_framework.inference.files.gaps import describe_gaps
 from app_framework.inference.files.overlaps import ADD_LEVEL, FileOverlaps
+from app_framework.inference.files.partial_files import describe_files_without_amounts, describe_partial_files
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.opened_files import shorten_paths
 from app_framework.inference.opened.warning_kinds import ModelWarning
 from app_framework.inference.profile import Reader
+from app_framework.inference.roles import Use
 
 SUSPECTS_MAX = 20
 """The most files whose dates are tried with day and month exchanged."""
@@ -42,23 +45,29 @@ class FileComparison:
         roles: the roles of its columns.
         files: its files.
         level: the caption of the level with their names; empty if the cube has none.
+        label: the SQL of the file of a row, if that is not the file column.
     """
 
-    def __init__(self, table: Table, roles: TableRoles, files: Sequence[DataFile], level: str) -> None:
+    def __init__(self, table: Table, roles: TableRoles, files: Sequence[DataFile], level: str, label: str = "") -> None:
         assert table.source is not None
         self._table = table
         self._source = table.source
         self._roles = roles
         self._files = files
-        self._file = quote(table.source.file_column or _LABEL)
+        self._file = label or quote(table.source.file_column or _LABEL)
         self._overlaps = FileOverlaps(roles, files, self._file, level)
 
     def describe(self, reader: Reader, rows: str) -> list[ModelWarning]:
         """Return the warnings about loaded rows that have the file column."""
         periods = FilePeriods(reader, rows, self._file, self._roles)
         spread = dict(self._describe_spread_dates(periods))
+        gaps = [*describe_gaps(self._table.name, periods, spread)]
+        known = [gap for warning in gaps if warning.kind == "gap" for gap in warning.gaps]
+        without_amounts = self._find_files_without_amounts(reader, rows)
         return [
-            *describe_gaps(self._table.name, periods, spread),
+            *gaps,
+            *describe_partial_files(self._table.name, periods, spread, known),
+            *describe_files_without_amounts(self._table.name, periods, without_amounts),
             *self._describe_empty_files(periods.sizes),
             *self._overlaps.describe(reader, rows, periods, spread),
             *spread.values(),
@@ -79,7 +88,8 @@ class FileComparison:
         if not (repeated := self._overlaps.count_repeated_rows(reader, rows)):
             return []
         text = f"the table {name} has repeated rows ({repeated:,}), so its files may overlap"
-        return [ModelWarning("shared-rows", f"{text}. To find these files, {ADD_LEVEL}", (name, repeated), (name,))]
+        text += f". To find these files, {ADD_LEVEL}"
+        return [ModelWarning("shared-rows", text, (name, repeated), (name,), rows=repeated)]
 
     def _describe_files(self) -> list[ModelWarning]:
         from app_framework.database.engine.duckdb import MEMORY, Engine  # importing DuckDB takes a tenth of a second
@@ -98,6 +108,26 @@ class FileComparison:
             cursor.execute(f"CREATE TABLE labelled AS FROM {select_as_declared(table, select, cursor)}")
             return self.describe(cursor, "labelled")
 
+    def _find_files_without_amounts(self, reader: Reader, rows: str) -> list[str]:
+        """Return the files whose main amounts are all empty, if the other files mostly have them."""
+        numbers = self._roles.having(Use.SUM) or self._roles.having(Use.MEAN)
+        amounts = [role for role in numbers if has_word(role.column.words, AMOUNTS)] or numbers
+        if not amounts:
+            return []
+        has_amount = " OR ".join(f"{quote(role.column.name)} IS NOT NULL" for role in amounts)
+        shares = reader.rows(
+            f"SELECT {self._file}, avg(CAST({has_amount} AS INTEGER)) FROM {rows}"  # noqa: S608 - names are quoted
+            f" WHERE {self._file} IS NOT NULL GROUP BY 1 ORDER BY 1"
+        )
+        filled = [float(str(share)) for _, share in shares if share]
+        if not filled or median(filled) < 0.5:
+            return []
+        empty = [str(name) for name, share in shares if not share]
+        names = {role.column.name.casefold() for role in amounts}
+        # A file that lacks the columns has a warning of its own.
+        lacking = {_find_label(file, empty) for file in self._files if file.head and not names & file.head.columns}
+        return [name for name in empty if name not in lacking]
+
     def _describe_empty_files(self, labels: Collection[str]) -> Iterator[ModelWarning]:
         if self._source.where:  # it may leave out files on purpose
             return
@@ -108,7 +138,7 @@ class FileComparison:
             text = (
                 f"{join_names(names)} {'has' if len(names) == 1 else 'have'} no rows. If the export failed, repeat it"
             )
-            yield ModelWarning("empty-files", text, (*names,), (self._table.name,))
+            yield ModelWarning("empty-files", text, (*names,), (self._table.name,), files=(*names,))
 
     def _describe_spread_dates(self, periods: FilePeriods) -> Iterator[tuple[str, ModelWarning]]:
         """Yield the files that cover one period, as the others do, only if day and month are exchanged."""
@@ -139,7 +169,7 @@ class FileComparison:
                         f" {exchanged[-1]}. If that is right, save the file with dates like 2024-12-31"
                     )
                     facts = (name, timeline.column, min(days), max(days))
-                    yield name, ModelWarning("spread-dates", text, facts, (self._table.name,))
+                    yield name, ModelWarning("spread-dates", text, facts, (self._table.name,), files=(name,))
 
     def _is_ambiguous(self, label: str, timeline: Timeline) -> bool:
         """Return whether a file writes a date like 3/4/2024. A budget for the first of each month may not."""
@@ -147,7 +177,8 @@ class FileComparison:
         if file.format == "parquet":
             return False
         settings = self._source.settings.over(self._table.settings)
-        head = read_head(file.name, file.format, settings, with_values=True)
+        path, sheet = split_sheet(file.name)
+        head = read_head(path, file.format, replace(settings, sheet=sheet or settings.sheet), with_values=True)
         return head is None or dict(file.renames).get(timeline.column, timeline.column).casefold() in head.numeric_dates
 
 

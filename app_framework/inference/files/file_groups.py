@@ -30,6 +30,7 @@ _PERIOD = re.compile(
     r"|nov(?:i?emb[er]{2})?|d[eéi][cz](?:i?emb[er]{2})?|enero|febrero)(?![^\W\d_])"
 )
 """The numbers and months by which the parts of a table are named."""
+_SHEET = re.compile(r"(.*?\.(?:xls[xmb]?|ods))#([^/\\]+)", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,9 +80,16 @@ class DataFile:
 @lru_cache(4_096)
 def remove_suffixes(name: str) -> str:
     """Return a path or an address in lower case, without the suffixes of its format and its compression."""
+    name, sheet = split_sheet(name)
     path = PurePath(name.partition("?")[0].casefold())
     path = path.with_suffix("") if path.suffix in COMPRESSED else path
-    return str(path.parent / path.stem)
+    return str(path.parent / path.stem) + (f"#{sheet.casefold()}" if sheet else "")
+
+
+def split_sheet(name: str) -> tuple[str, str]:
+    """Return the workbook and the sheet in a name such as `sales.xlsx#March`. Other names have an empty sheet."""
+    found = _SHEET.fullmatch(name)
+    return (found[1], found[2]) if found else (name, "")
 
 
 @lru_cache(4_096)

@@ -15,16 +15,21 @@ from app_framework.inference.event_dates import find_years
 from app_framework.inference.files.file_groups import remove_periods, remove_suffixes
 from app_framework.inference.model import TableRoles
 from app_framework.inference.profile import Reader
-from app_framework.inference.roles import SPREADSHEET_DATE, Use
+from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use
 
 OPEN_END_YEAR = 2099
 """The year from which a date such as 9999-12-31 means that something has not ended."""
 DAY_S = 86_400
 EPOCH = date(1970, 1, 1).toordinal()
 DATE_OR_COPY = re.compile(r"(?:19|20)\d\d[-_./]?\d\d(?:[-_./]?\d\d)?|\(\d+\)")
+COPY = re.compile(r"\(\d+\)|(?<![^\W\d_])(?:copy|corrected|final|fixed|revised|updated)(?![^\W\d_])")
+"""The marks in the name of a second export of the same data."""
 
 _PERIOD_PARTS = ("year", "quarter", "month", "week", "day")
 VERSION = re.compile(r"(?<![^\W\d_])v\d+(?:\.\d+)*")
+_MONTH = re.compile(
+    r"jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?|oct(ober)?|(nov|dec)(ember)?"
+)
 _SHARES = [0, 0.02, 0.25, 0.5, 0.75, 0.98, 1]
 _REACH = 0.55
 """The length of a file's outer quarters of rows, as a share of that of its middle half. Evenly spread rows have 0.5."""
@@ -111,6 +116,17 @@ class FilePeriods:
         )
         return {to_date(float(str(day))): int(str(count)) for day, count in found}
 
+    def count_days_by_file(self, timeline: Timeline) -> dict[str, dict[date, int]]:
+        """Return the number of rows that each file has on each day."""
+        known = f"{self._file} IS NOT NULL AND {timeline.sql} IS NOT NULL"
+        found = self._reader.rows(
+            f"SELECT {self._file}, floor({timeline.sql}), count(*) FROM {self._rows} WHERE {known} GROUP BY 1, 2"
+        )
+        counts: dict[str, dict[date, int]] = {name: {} for name in self.sizes}
+        for name, day, count in found:
+            counts[str(name)][to_date(float(str(day)))] = int(str(count))
+        return counts
+
 
 def write_dates(roles: TableRoles) -> dict[str, str]:
     """Return the SQL of the dates of a row in days, by column. Those that end ten years early are left out."""
@@ -126,9 +142,17 @@ def _compose_date(roles: TableRoles) -> dict[str, str]:
     if "year" not in parts:
         return {}
     numbers = {part: f"CAST({quote(name)} AS BIGINT)" for part, name in parts.items()}
+    if "month" not in parts and (names := next(filter(_has_month_names, roles.having(Use.LEVEL)), None)):
+        numbers["month"] = f"month(try_strptime(left(trim({quote(names.column.name)}), 3), '%b'))"
     month = numbers.get("month", f"3 * {numbers['quarter']} - 2" if "quarter" in parts else "1")
     day = numbers.get("day", "1") if "month" in parts else "1"
     return {parts["year"]: _write_days(f"make_date({numbers['year']}, {month}, {day})")}
+
+
+def _has_month_names(role: ColumnRole) -> bool:
+    column = role.column
+    ends = (str(end).strip().casefold() for end in (column.low, column.high))
+    return column.type.family == "text" and column.distinct <= 24 and all(map(_MONTH.fullmatch, ends))
 
 
 def _write_days(time: str) -> str:

@@ -15,6 +15,7 @@ from app_framework._internal.text.relative_period import span_of
 from app_framework.database.files.errors import join_names
 from app_framework.inference.files.file_groups import remove_suffixes
 from app_framework.inference.files.file_periods import (
+    COPY,
     DATE_OR_COPY,
     FilePeriods,
     Span,
@@ -37,7 +38,7 @@ def describe_gaps(table: str, periods: FilePeriods, ignored: Collection[str]) ->
     """Yield a warning about the periods without a file: one for the table, or one for each of its parallel series."""
     if not periods.calendar:
         return
-    timeline = _choose_timeline(periods.calendar)
+    timeline = choose_timeline(periods.calendar)
     spans = {name: span for name, span in timeline.spans.items() if name not in ignored}
 
     def find(files: Collection[str]) -> list[Gap]:
@@ -48,31 +49,33 @@ def describe_gaps(table: str, periods: FilePeriods, ignored: Collection[str]) ->
     if common:
         text = f"no file in the cube covers {_name_gaps(common)}, so totals lack these rows"
         yield ModelWarning("gap", text, (table, *common), (table,), gaps=(*common,))
-    series = _list_parallel_series(spans)
+    series = list_parallel_series(spans)
     others = spans.keys() - {name for files in series for name in files}  # a file may have an odd name
     lacking: dict[tuple[Gap, ...], list[str]] = {}
     for files in series:
         late = _find_late_file([spans[name] for name in (*files, *others)], [*spans.values()])
         if own := tuple(gap for gap in (*find([*files, *others]), *late) if gap not in common):
-            lacking.setdefault(own, []).append(files[0])
+            lacking.setdefault(own, []).append(min(files, key=lambda name: bool(COPY.search(name))))
     for gaps, names in lacking.items():
         text = f"the files like {join_names(names)} do not cover {_name_gaps(gaps)}, so totals lack these rows"
         yield ModelWarning("series-gap", text, (*names, *gaps), (table,), gaps=gaps)
 
 
-def _choose_timeline(timelines: Sequence[Timeline]) -> Timeline:
+def choose_timeline(timelines: Sequence[Timeline]) -> Timeline:
     """Return the date that tells most files apart. That of an export, which may be late or early, comes last."""
-    counts = [len(_list_periods([*timeline.spans.values()])) for timeline in timelines]
+    counts = [len(list_periods([*timeline.spans.values()])) for timeline in timelines]
     telling = [timeline for timeline, count in zip(timelines, counts, strict=True) if count >= 0.75 * max(counts)]
     return max(telling, key=lambda timeline: timeline.varies_in_files)
 
 
-def _list_parallel_series(spans: Mapping[str, Span]) -> list[list[str]]:
+def list_parallel_series(spans: Mapping[str, Span]) -> list[list[str]]:
     """Return the series of files that run beside another one, such as those of regions."""
     series: dict[str, list[str]] = {}
     for name in spans:
         undated = DATE_OR_COPY.sub("", remove_suffixes(name))  # the number of a store is a part of its series
-        series.setdefault(undated if undated != remove_suffixes(name) else name_file_series(name), []).append(name)
+        stem = undated if undated != remove_suffixes(name) else name_file_series(name)
+        # Two months that were downloaded again are no series beside their originals.
+        series.setdefault(COPY.sub("", stem).rstrip(" -_()"), []).append(name)
     long = [files for files in series.values() if len(files) > 1]
     months = [{to_date(spans[name].middle).replace(day=1) for name in files} for files in long]
     sizes = Counter(month for own in months for month in own)
@@ -81,7 +84,7 @@ def _list_parallel_series(spans: Mapping[str, Span]) -> list[list[str]]:
 
 def _find_late_file(own: Sequence[Span], every: Sequence[Span]) -> Iterator[Gap]:
     """Yield the last period of all files if a series has only the one before it. One that ended earlier is closed."""
-    periods = _list_periods(every)
+    periods = list_periods(every)
     end = max(span.middle for span in own)
     if len(periods) < 3 or not periods[-2].low <= end <= periods[-2].high or end >= periods[-1].low:
         return
@@ -96,7 +99,7 @@ def _find_late_file(own: Sequence[Span], every: Sequence[Span]) -> Iterator[Gap]
 
 def find_gaps(spans: Sequence[Span], count_days: DayCounter) -> Iterator[Gap]:
     """Yield the first and the last day of each gap between files that follow each other regularly."""
-    periods = _list_periods(spans)
+    periods = list_periods(spans)
     if len(periods) < 2:
         return
     steps = [later.middle - earlier.middle for earlier, later in pairwise(periods)]
@@ -104,8 +107,8 @@ def find_gaps(spans: Sequence[Span], count_days: DayCounter) -> Iterator[Gap]:
     if length <= 2 and median_low(steps) < 1.5:
         yield from _find_missing_days(count_days())
         return
-    unit = _find_unit(steps, length) or _find_unit_of_few_rows(periods)
-    if unit not in ("", "week") and 2 * sum(_is_inside(period, unit) for period in periods) > len(periods):
+    unit = find_rhythm(periods)
+    if follow_calendar(periods, unit):
         gaps = [*_find_missing_units(periods, unit, count_days)]
         # Long files may only seem to follow the calendar, as a year from April does.
         if gaps or length < 0.7 * UNIT_DAYS[unit]:
@@ -114,7 +117,19 @@ def find_gaps(spans: Sequence[Span], count_days: DayCounter) -> Iterator[Gap]:
     yield from _find_holes(periods, UNIT_DAYS.get(unit) or median_low(steps), count_days)
 
 
-def _list_periods(spans: Sequence[Span]) -> list[Span]:
+def find_rhythm(periods: Sequence[Span]) -> str:
+    """Return the unit that each of several periods stands for; an empty text if there is none."""
+    steps = [later.middle - earlier.middle for earlier, later in pairwise(periods)]
+    length = median(period.high - period.low for period in periods) + 1
+    return _find_unit(steps, length) or _find_unit_of_few_rows(periods)
+
+
+def follow_calendar(periods: Sequence[Span], unit: str) -> bool:
+    """Return whether most periods are months, quarters or years of the calendar."""
+    return unit not in ("", "week") and 2 * sum(_is_inside(period, unit) for period in periods) > len(periods)
+
+
+def list_periods(spans: Sequence[Span]) -> list[Span]:
     """Return the spans in their order, with one for the files of the same time. A budget beside months is left out."""
     usual = median([span.high - span.low for span in spans] or [0])
     short = [span for span in spans if span.high - span.low <= 2.5 * usual + 1]

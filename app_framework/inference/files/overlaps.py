@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -11,8 +12,9 @@ from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS
 from app_framework.database.model.quoting import literal, quote
 from app_framework.inference import column_words as w
-from app_framework.inference.files.file_groups import DataFile, columns_of
+from app_framework.inference.files.file_groups import DataFile, columns_of, remove_periods, remove_suffixes, split_sheet
 from app_framework.inference.files.file_periods import (
+    COPY,
     DATE_OR_COPY,
     VERSION,
     FilePeriods,
@@ -42,6 +44,7 @@ ADD_LEVEL = "give the source `file-column: file` and the cube a level for that c
 
 _THINGS = w.NUMBERED - {"category", "class", "employee", "group", "status", "type", "user"}
 """The things by which data is split into files. The others also tell versions and their authors apart."""
+_PAYMENTS = frozenset({"pay", "paid", "payday", "paydate", "payment", "payroll", "payout", "billing", "billed"})
 _SPAN_VALUES = ("low", "early", "middle", "late", "high")
 
 
@@ -68,6 +71,7 @@ class FileOverlaps:
         self._is_series = len({(file.series, name_file_series(file.name)) for file in files}) == 1
         self._level = level
         self._file = file
+        self._file_count = len(files)
         export_dates = _list_export_dates(roles, len(files))
         self._columns = _list_shared_columns(
             [name for name in roles.profile.columns if name not in export_dates], files
@@ -171,6 +175,8 @@ class FileOverlaps:
         filtering = f", or filter it out by the level {self._level}" if self._level else ""
         advice = f"If one file replaces another, move the old one away{filtering}"
         advice += ". If exports overlap, delete these rows from all files but one"
+        if shared and split_sheet(shared[0].files[0])[1]:
+            advice = advice.replace(" file", " sheet")
         if kind == "shared-rows" and not write_dates(self._roles):
             advice += ". If they recur in each period, as a rent does, the total is right"
         for rows in shared[:SETS_MAX]:
@@ -178,13 +184,13 @@ class FileOverlaps:
             subject = f"1 row{same}, which is" if rows.count == 1 else f"{rows.count:,} rows{same}, which are"
             times = "twice" if len(rows.files) == 2 else f"{len(rows.files):,} times"
             text = f"{_list_files(rows.files)} share {subject} counted {times}. {advice}"
-            yield ModelWarning(kind, text, (*rows.files, rows.count), self._tables)
+            yield ModelWarning(kind, text, (*rows.files, rows.count), self._tables, files=rows.files, rows=rows.count)
         if others := shared[SETS_MAX:]:
             files = sorted({file for rows in others for file in rows.files})
             bound = "at least " if len(shared) == SETS_READ_MAX else ""
             count = sum(rows.count for rows in others)
             text = f"further rows ({bound}{count:,}) are in more than one of {_list_files(files)}. {advice}"
-            yield ModelWarning(kind, text, ("further", *files, count), self._tables)
+            yield ModelWarning(kind, text, ("further", *files, count), self._tables, files=(*files,), rows=count)
 
     def _describe_periods(
         self, reader: Reader, rows: str, periods: FilePeriods, shared: Sequence[_SharedRows], misdated: Collection[str]
@@ -210,6 +216,9 @@ class FileOverlaps:
             if names and not any(VERSION.search(name.casefold()) for name in names):
                 members, apart = self._write_partition(rows)
                 names = find(f"{overlapping} AND NOT ({apart})", f"FROM ({spans}) JOIN ({members}) USING (name)")
+                if self._has_unique_ids():
+                    versions = _list_versions(names)
+                    names = [name for name in names if name in versions]
         if dates:
             twins = find(f"a.series = b.series AND ({' OR '.join(map(_share_half, dates))})")
             # Numbered stores all have the same period. Among numbered downloads, a repeated one is the exception.
@@ -220,17 +229,60 @@ class FileOverlaps:
                 same = (f"(a.low{n} = a.high{n} OR {_share_half(n)})" for n in dates)
                 repeated = find(f"a.series = b.series AND {' AND '.join(same)}")
                 names = [*dict.fromkeys([*names, *(name for name in repeated if name in twins)])]
-        if names:
+        if len(doubtful := self._drop_distinct_files(reader, rows, names)) > 1:
             cause = "although their periods overlap" if timelines else "because they have the same columns"
             hint = f"group or filter by the level {self._level}" if self._level else ADD_LEVEL
-            text = f"{_list_files(names)} are added up, {cause}. To tell them apart, {hint}"
-            yield ModelWarning("overlap", text, (*sorted(names),), self._tables)
+            ending = f" are added up, {cause}. To tell them apart, {hint}"
+            yield ModelWarning(
+                "overlap",
+                _list_files(doubtful) + ending,
+                (*sorted(doubtful),),
+                self._tables,
+                files=(*doubtful,),
+                former_facts=(*sorted(names),),
+                other_texts=(_list_files(names) + ending,),
+            )
+
+    def _drop_distinct_files(self, reader: Reader, rows: str, names: Sequence[str]) -> list[str]:
+        """Return overlapping files without those whose ids show that they repeat no row. Versions of a file stay."""
+        if not names:
+            return []
+        distinct = {name for column in self._list_row_keys() for name in self._find_owners(reader, rows, column)}
+        suspects = _list_versions(names) | ({*names} - distinct)
+        series = {name_file_series(name) for name in suspects}
+        # A budget without ids overlaps the months, whatever ids these have.
+        return [name for name in names if name in suspects or series - {name_file_series(name)}]
+
+    def _list_row_keys(self) -> list[str]:
+        """Return the columns in which a repeated row would have the same value, and few other rows do."""
+        ids = []
+        for role in self._roles.roles.values():
+            column = role.column
+            is_code = column.kind in ("text", "integer") and role.reason != SPREADSHEET_DATE
+            # The rows of a budget have other labels than those of the sales, so only a series trusts any such column.
+            is_named = w.has_word(column.words, w.CODES) or (self._is_series and role.role is Use.ID)
+            if is_code and is_named and LINES_MAX * column.distinct >= column.filled:
+                ids.append(column)
+        ids.sort(key=lambda column: -column.distinct)
+        dates = (role.column for role in self._roles.having(Use.DATE))
+        paydays = [column for column in dates if self._is_series and _is_payday(column, self._file_count)]
+        return [column.name for column in (*ids[:IDS_MAX], *paydays)]
+
+    def _find_owners(self, reader: Reader, rows: str, column: str) -> set[str]:
+        """Return the files in which nearly all rows have a value of a column, and none that another file has."""
+        values = f"SELECT {quote(column)} AS id, {self._file} AS file, count(*) AS uses FROM {rows} GROUP BY 1, 2"
+        shared = f"SELECT *, count(*) OVER (PARTITION BY id) > 1 AS is_shared FROM ({values}) WHERE file IS NOT NULL"
+        is_filled = "sum(uses) FILTER (id IS NOT NULL) >= 0.9 * sum(uses)"
+        found = reader.rows(
+            f"SELECT file FROM ({shared}) GROUP BY 1 HAVING {is_filled} AND NOT bool_or(is_shared AND id IS NOT NULL)"
+        )
+        return {str(name) for (name,) in found}
 
     def _write_partition(self, rows: str) -> tuple[str, str]:
         """Return a query for the members in each file, and the condition that two files are about other things.
 
-        The files of regions have other regions or other stores, or each row has an id of its own. One value for each
-        file proves nothing by itself: it may be the scenario, or the author of a corrected export.
+        The files of regions have other regions or other stores. One value for each file proves nothing by itself: it
+        may be the scenario, or the author of a corrected export.
         """
         levels = [role.column for role in self._roles.having(Use.LEVEL, Use.FLAG)]
         lists = []
@@ -246,10 +298,12 @@ class FileOverlaps:
             if w.has_word(column.words, _THINGS):
                 is_part = "true"
             apart.append(f"coalesce(({is_part}) AND NOT list_has_any(a.members{n}, b.members{n}), false)")
-        codes = (column for column in self._roles.profile.columns.values() if w.has_word(column.words, w.CODES))
-        has_ids = any(column.is_unique and column.kind in ("text", "integer") for column in codes)
         members = f"SELECT {self._file} AS name{''.join(lists)} FROM {rows} GROUP BY 1"
-        return members, " OR ".join([str(has_ids), *apart])
+        return members, " OR ".join(["false", *apart])
+
+    def _has_unique_ids(self) -> bool:
+        codes = (column for column in self._roles.profile.columns.values() if w.has_word(column.words, w.CODES))
+        return any(column.is_unique and column.kind in ("text", "integer") for column in codes)
 
 
 def _select_spans(files: Sequence[str], periods: FilePeriods, shared: Sequence[_SharedRows]) -> str:
@@ -298,8 +352,27 @@ def _share_half(place: int) -> str:
 def _list_export_dates(roles: TableRoles, file_count: int) -> list[str]:
     """Return the dates with at most one value for each file, such as the time of its export, if rows have their own."""
     dates = [role.column for role in roles.having(Use.DATE)]
-    of_files = [column.name for column in dates if column.distinct <= file_count]
-    return of_files if len(of_files) < len(dates) else []
+    of_files = [column for column in dates if column.distinct <= file_count]
+    if len(of_files) == len(dates):
+        return []
+    return [column.name for column in of_files if not _is_payday(column, file_count)]
+
+
+def _is_payday(column: ColumnProfile, file_count: int) -> bool:
+    """Return whether the one date of each file is that of its payments. Its values look like those of an export."""
+    return column.distinct <= file_count and not _PAYMENTS.isdisjoint(column.words)
+
+
+def _list_versions(names: Sequence[str]) -> set[str]:
+    """Return the files whose names differ from another one only in a version, or in the mark of a dated copy."""
+    originals: dict[str, set[str]] = {}
+    for name in names:
+        stem = remove_suffixes(name)
+        original = COPY.sub("", stem)
+        if not VERSION.search(stem) and original != stem and remove_periods(original) == original:
+            continue  # downloads of other periods are numbered, too
+        originals.setdefault(re.sub(r"[\W_]+", " ", VERSION.sub("", original)).strip(), set()).add(name)
+    return {name for versions in originals.values() if len(versions) > 1 for name in versions}
 
 
 def _list_shared_columns(columns: Collection[str], files: Sequence[DataFile]) -> list[str]:

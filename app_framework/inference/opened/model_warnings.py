@@ -14,11 +14,14 @@ from app_framework.database.errors import ExpressionError, ModelError, ModelProb
 from app_framework.database.expressions.parser import UnresolvedNameError, column_text
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.quoting import literal, quote
+from app_framework.database.reading.file_sets import SHEET_COLUMN
 from app_framework.inference.currencies import JoinedColumns
 from app_framework.inference.files.file_comparison import FileComparison
+from app_framework.inference.files.file_groups import split_sheet
 from app_framework.inference.files.file_level import find_file_column, hide_file_column
-from app_framework.inference.files.rename_advice import SEPARATION
+from app_framework.inference.files.rename_advice import SEPARATION, show_file
+from app_framework.inference.files.sheets import drop_known_warnings, hide_sheet_column
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.column_types import ConvertingReader, list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import OpenedFiles
@@ -39,7 +42,6 @@ if TYPE_CHECKING:
 
 CHECK_S_MAX = 600.0
 """The time in which the warnings of a cube must be found."""
-INFINITE_SUMS = ", so its sums and averages may be missing"
 _FACTS = re.compile(r"`.*`|'[^']*'|[0-9][0-9,.]*")
 """The cells, names and numbers in a text."""
 
@@ -191,11 +193,8 @@ class WarningFinder:
         """Return the warnings about the files of the main table. Joined tables have keys, so no row is there twice."""
         name = tree.base.name
         files = self.files.groups.get(name, ())
-        if len(files) < 2:
+        if not files:
             return []
-        table = self.files.tables[name]
-        column = find_file_column(table, tree.base)
-        comparison = FileComparison(table, roles, files, _find_level(model, column) if column else "")
         rows = tree.source(name)
         conversions = list_conversions(inferred) if inferred else {}
         converted = [
@@ -203,15 +202,39 @@ class WarningFinder:
         ]
         if converted:  # the roles are those of the converted columns
             rows = f"(SELECT * REPLACE ({', '.join(converted)}) FROM {rows})"
-        if not column and name not in self._unlabelled:
-            self._unlabelled[name] = comparison.describe_unlabelled(reader, rows)
-        return comparison.describe(reader, rows) if column else self._unlabelled[name]
+        table = self.files.tables[name]
+        column = find_file_column(table, tree.base)
+        warnings: list[ModelWarning] = []
+        if len(files) > 1:
+            comparison = FileComparison(table, roles, files, _find_level(model, column) if column else "")
+            if not column and name not in self._unlabelled:
+                self._unlabelled[name] = comparison.describe_unlabelled(reader, rows)
+            warnings = comparison.describe(reader, rows) if column else self._unlabelled[name]
+        if of_sheets := self._prepare_sheets(roles, _find_level(model, SHEET_COLUMN)):
+            return [*warnings, *drop_known_warnings(of_sheets.describe(reader, rows), warnings)]
+        return warnings
+
+    def _prepare_sheets(self, roles: TableRoles, level: str) -> FileComparison | None:
+        """Return the comparison of the sheets of a table; None unless it has several, and each row tells its own."""
+        name = roles.profile.name
+        files = self.files.groups.get(name, ())
+        sheets = self.files.list_sheets(name) if files and SHEET_COLUMN in roles.roles else ()
+        if not sheets:
+            return None
+        table = self.files.tables[name]
+        column = find_file_column(table, self._database.tables[name])
+        if len(files) > 1 and not column:
+            return None
+        workbook = quote(column) if column else literal(show_file(replace(files[0], sheets=())))
+        label = f"({workbook} || '#' || CAST({quote(SHEET_COLUMN)} AS VARCHAR))"
+        return FileComparison(table, hide_sheet_column(roles), sheets, level, label)
 
     def _describe_fields(
         self, reader: Reader, model: CubeModel, tree: JoinTree, tables: Sequence[TableRoles]
     ) -> Iterator[ModelWarning]:
         """Yield the warnings about the columns that fields read as they are. The main table comes first."""
-        plain = [measure.columns for _, measure in _list_aggregates(model) if len(measure.columns) == 1]
+        plain = [measure for _, measure in _list_aggregates(model) if len(measure.columns) == 1]
+        aggregations = {(name, measure.kind) for measure in plain for path, name in measure.columns if not path}
         profiles = {roles.profile.name: roles.profile for roles in tables}
         joined = [
             JoinedColumns(
@@ -221,7 +244,7 @@ class WarningFinder:
             for join in tree.joins.values()
             if join.path and not join.flat and (profile := profiles.get(join.table.name))
         ]
-        yield from describe_currencies(reader, tables[0], joined, {name for ((path, name),) in plain if not path})
+        yield from describe_currencies(reader, tables[0], joined, aggregations)
         levels = [level.expression for level in model.levels if level.visible and level.expression.size == 1]
         read = {name for expression in levels for name in expression.names}
         for roles in tables:
@@ -237,6 +260,9 @@ class WarningFinder:
         """Yield the shared rows of a table outside the cube. They may be the reason why it has no key to join it by."""
         name = roles.profile.name
         files = self.files.groups.get(name, ())
+        if of_sheets := self._prepare_sheets(roles, ""):
+            of_one_workbook = of_sheets.describe_shared_rows(reader, quote(name))
+            yield from (own for own in of_one_workbook if len({split_sheet(file)[0] for file in own.files}) == 1)
         if len(files) > 1 and find_file_column(self.files.tables[name], self._database.tables[name]):
             comparison = FileComparison(self.files.tables[name], roles, files, "")
             yield from comparison.describe_shared_rows(reader, quote(name))
@@ -263,7 +289,7 @@ class WarningFinder:
         if count:
             files = self._list_files(reader, table, rows)
             text = f"{subject} as missing{_write_files(files)}"
-            yield ModelWarning("misfits", text, (table, column, count, example, *files), (table,))
+            yield ModelWarning("misfits", text, (table, column, count, example, *files), (table,), rows=int(str(count)))
 
     def _find_roles(self, reader: Reader, table: str) -> TableRoles:
         if table not in self._roles:
@@ -291,8 +317,9 @@ class WarningFinder:
                 if any(map(isinf, column.range)):
                     rows = f"FROM {quote(profile.name)} WHERE isinf(TRY_CAST({quote(name)} AS DOUBLE))"
                     files = self._list_files(reader, profile.name, rows)
-                    text = f"column {name!r} of {profile.name} has Infinity{_write_files(files)}{INFINITE_SUMS}"
-                    yield ModelWarning("infinite", text, (profile.name, name, *files), (profile.name,))
+                    text = f"column {name!r} of {profile.name} has Infinity{_write_files(files)}"
+                    text += ", so its sums and averages may be missing"
+                    yield ModelWarning("infinite", text, (profile.name, name, *files), (profile.name,), columns=(name,))
 
     def _describe_late_texts(self, inferred: InferredApplication) -> Iterator[ModelWarning]:
         for table in inferred.tables:
@@ -362,7 +389,7 @@ def _describe_unreached(
             if amounts:
                 text += f". Totals of {join_names(amounts)} leave {pronoun} out"
             is_minor = not amounts and 2 * reached >= rows
-            yield ModelWarning("unreached", text, (name, reached, rows), (main, name), is_minor)
+            yield ModelWarning("unreached", text, (name, reached, rows), (main, name), is_minor, rows=rows - reached)
 
 
 def _describe_unmatched(
@@ -377,7 +404,8 @@ def _describe_unmatched(
             measures = [caption for caption, part in _list_aggregates(model) if join.path in part.joins]
             if measures:
                 text += f", so {join_names(dict.fromkeys(measures))} may be too low"
-            yield ModelWarning("unmatched", text, (*join.path, unmatched), _list_tables(model, join.path), not measures)
+            tables = _list_tables(model, join.path)
+            yield ModelWarning("unmatched", text, (*join.path, unmatched), tables, not measures, rows=unmatched)
 
 
 def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]) -> Iterator[ModelWarning]:

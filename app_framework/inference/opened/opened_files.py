@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from typing_extensions import override
 
-from app_framework.database.files.errors import join_names
+from app_framework.database.files.errors import join_names, setting
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import is_remote, shown_address
 from app_framework.database.model.file_selection import FileSelection
@@ -21,9 +22,13 @@ from app_framework.inference.files.file_groups import DataFile, columns_of
 from app_framework.inference.files.folder_tree import FOLDERS_MAX, FolderTree
 from app_framework.inference.files.locations import is_folder, is_pattern
 from app_framework.inference.files.series import find_near_misses
+from app_framework.inference.files.sheets import split_workbooks
 from app_framework.inference.files.skipped_rows import count_skipped_rows, list_skipping_settings
 from app_framework.inference.files.unsupported_files import find_unsupported_files
 from app_framework.inference.opened.warning_kinds import ModelWarning
+
+_NULL_WORDS = re.compile(r"`null-words: [^`]+`")
+_PROTECTION = re.compile(r"(?<=`)(?: and `columns: [^`]+`| \(which makes .*? text\))+")
 
 
 @dataclass(slots=True)
@@ -39,6 +44,7 @@ class OpenedFiles(FileSelection):
     is_logged: bool = True  # whether the doubts of a load also go to the log
     # Rewrites the advice in a text about a table, for users who have options instead of a configuration.
     write_advice: Callable[[str, str], str] = field(default=lambda text, _: text)
+    _sheets: dict[str, Sequence[DataFile]] = field(default_factory=dict)  # by table
 
     @override
     def select(self, tables: Sequence[Table]) -> Sequence[Table]:
@@ -62,12 +68,28 @@ class OpenedFiles(FileSelection):
             text = shorten(warning.text if len(self.tables) == 1 else f"table {table}: {warning.text}")
             facts = (table, *map(shorten, warning.facts))
             found = ModelWarning(warning.kind, text, facts, (table,), columns=(warning.column,))
+            if warning.kind == "text-column":
+                found = replace(found, other_texts=(self._write_former_text(table, text, warning.facts[2:]),))
             self.load_warnings[table].append(self.add_options(found))
 
     def add_options(self, warning: ModelWarning) -> ModelWarning:
         """Return a warning about a table with the advice that its user can follow."""
         text = self.write_advice(warning.text, warning.tables[0])
-        return replace(warning, text=text, other_texts=(*warning.other_texts, warning.text))
+        with_options = (self.write_advice(other, warning.tables[0]) for other in warning.other_texts)
+        return replace(warning, text=text, other_texts=(*warning.other_texts, *with_options, warning.text))
+
+    def _write_former_text(self, table: str, text: str, words: Sequence[str]) -> str:
+        """Return a warning about a column of texts with the advice that release 0.9 has stored as a part of it."""
+        declared = self.tables.get(table)
+        known = declared.source.settings.over(declared.settings).null_values if declared and declared.source else ()
+        former = _NULL_WORDS.sub(lambda _: setting("null-values", [*known, *words]), text)
+        return _PROTECTION.sub("", former)
+
+    def list_sheets(self, table: str) -> Sequence[DataFile]:
+        """Return the sheets that a table reads together, as if they were files; none unless a workbook has several."""
+        if table not in self._sheets:
+            self._sheets[table] = split_workbooks(self.tables[table], self.groups.get(table, ()))
+        return self._sheets[table]
 
     def list_warnings(self) -> list[ModelWarning]:
         """Return the doubts about the files and about their load."""
@@ -97,7 +119,8 @@ class OpenedFiles(FileSelection):
             is_saved: whether a configuration declares the tables.
         """
         for name, group in self.groups.items():
-            self.warnings += describe_missing_columns(name, group)
+            of_files = describe_missing_columns(name, group)
+            self.warnings += of_files or describe_missing_columns(name, self.list_sheets(name))
         self.warnings += describe_split_tables(self.groups, used, self.tables if is_saved else {})
         self.warnings += self._describe_skipped_rows()
         self.warnings += self._describe_unsupported_files()

@@ -19,17 +19,25 @@ EXAMPLE_CHARS_MAX = 60
 
 
 def describe_currencies(
-    reader: Reader, roles: TableRoles, joined: Sequence[JoinedColumns], aggregated: Collection[str]
+    reader: Reader, roles: TableRoles, joined: Sequence[JoinedColumns], aggregations: Collection[tuple[str, str]]
 ) -> Iterator[ModelWarning]:
-    """Yield a warning for each column with several currencies, if measures aggregate the amounts beside it."""
+    """Yield a warning for each column with several currencies, if measures aggregate the amounts beside it.
+
+    `aggregations` has the column and the kind of each measure.
+    """
     table = roles.profile.name
-    for mixed in find_mixed_currencies(reader, table, roles.roles.values(), joined):
-        if amounts := [name for name in mixed.amounts if name in aggregated]:
+    aggregated = {name for name, _ in aggregations}
+    summed = {name for name, kind in aggregations if kind == "sum"}
+    for mixed in find_mixed_currencies(reader, table, roles.roles.values(), joined, summed):
+        obvious = [name for name in mixed.amounts if name in aggregated]
+        if amounts := [*obvious, *mixed.further]:
             text = (
                 f"column {mixed.column!r} has several currencies ({join_names(mixed.codes)}), so totals of"
-                f" {join_names(amounts)} mix them. Group or filter by {mixed.column}"
+                f" {', '.join(amounts)} mix them. Group or filter by {mixed.column}"
             )
-            yield ModelWarning("currencies", text, (table, mixed.column, *amounts), (table,))
+            facts = (table, mixed.column, *amounts)
+            former = (table, mixed.column, *obvious) if obvious else ()
+            yield ModelWarning("currencies", text, facts, (table,), columns=(*amounts,), former_facts=former)
 
 
 def describe_split_members(
@@ -81,7 +89,8 @@ def _describe_outer_spaces(
     text += ". Choose the type Trimmed text in Edit model"
     if can_trim:
         text += f", or set {setting('columns', {name: {'trim': True} for name in split})}"
-    yield ModelWarning("outer-spaces", text, (table, {name: count for name, (count, _) in split.items()}), (table,))
+    facts = (table, {name: count for name, (count, _) in split.items()})
+    yield ModelWarning("outer-spaces", text, facts, (table,), columns=(*split,))
 
 
 def _describe_leading_zeros(reader: Reader, table: str, column: str, file_column: str) -> Iterator[ModelWarning]:
@@ -104,4 +113,4 @@ def _describe_leading_zeros(reader: Reader, table: str, column: str, file_column
         f"column {column!r} of {table} has members that differ only in leading zeros, such as {found[0][2]!r} and"
         f" {found[0][3]!r}, so their totals are split. Export {join_names(files)} again with the zeros"
     )
-    yield ModelWarning("leading-zeros", text, (table, column, *(row[:2] for row in found)), (table,))
+    yield ModelWarning("leading-zeros", text, (table, column, *(row[:2] for row in found)), (table,), columns=(column,))

@@ -44,10 +44,13 @@ class ModelWarning:
     facts: tuple[object, ...]  # all files, columns, numbers and values that it is about, without any wording
     tables: tuple[str, ...] = ()  # the tables that it reveals something about; empty if it may concern any
     is_minor: bool = False  # whether it changes no total
-    columns: tuple[str, ...] = ()  # the columns that it is about, where another check needs them
+    columns: tuple[str, ...] = ()  # the columns that it is about, where another check or its headline needs them
     lacks_amounts: bool = False  # whether files lack one of these that is added up
     uncounted: tuple[str, ...] = ()  # the paths of the files whose rows are not in the cube
     gaps: tuple[tuple[date, date], ...] = ()  # the first and the last day of each period without its file
+    files: tuple[str, ...] = ()  # the names of the files or sheets that were compared
+    rows: int = 0  # the number of rows that it is about, where its headline needs it
+    former_facts: tuple[object, ...] = ()  # those with which release 0.10 has stored it as accepted, if they differ
     # Earlier releases have stored accepted warnings as texts. When you reword one, keep its old text here.
     other_texts: tuple[str, ...] = ()
     former_parts: tuple[str, ...] = ()  # the texts of the warnings that it replaces together
@@ -55,7 +58,15 @@ class ModelWarning:
     @property
     def id(self) -> str:
         """Its identity, which changes with its facts, but not with its wording."""
-        digest = sha256(json.dumps(self.facts, default=str).encode()).hexdigest()
+        return self._write_id(self.facts)
+
+    @property
+    def former_id(self) -> str:
+        """Its identity in release 0.10."""
+        return self._write_id(self.former_facts or self.facts)
+
+    def _write_id(self, facts: tuple[object, ...]) -> str:
+        digest = sha256(json.dumps(facts, default=str).encode()).hexdigest()
         return f"{self.kind}-{digest[:16]}"
 
     @property

@@ -154,7 +154,7 @@ def test_the_level_file_separates_files_that_are_added_up(opened: Open) -> None:
     export(make_month(2), "figures/outlook.csv")
     printed, rows = read(opened, "figures", visit=lambda client: query(client, "amount", levels=["file"]))
     assert rows[:2] == [["actual.csv", actual.amount.sum()], ["budget.csv", budget.amount.sum()]]
-    (warning,) = re.findall("warning: (.*)", printed)
+    (warning,) = re.findall("warning: .*\n  (.*)", printed)
     assert warning == (
         "actual.csv and budget.csv are added up, although their periods overlap. To tell them apart, group or filter"
         " by the level File"
@@ -234,7 +234,7 @@ def test_other_dates_neither_hide_nor_feign_a_repeated_period(
     for number, (name, month) in enumerate(months.items(), 1):
         rows = make_month(month, number).assign(exported=f"2024-06-0{number}", born=["1960-01-01", "1999-01-01"] * 14)
         export(rows.assign(due=rows.day + pd.to_timedelta([0, 10] * 14, unit="D")), f"sales/{name}.csv")
-    assert re.findall("warning: (.*) are added up", opened("sales")) == named
+    assert re.findall("warning: .*\n  (.*) are added up", opened("sales")) == named
 
 
 def test_the_search_for_deeper_files_ends_and_says_so(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -258,7 +258,7 @@ def test_a_value_that_does_not_fit_is_named_with_its_file(opened: Open) -> None:
         return list_warnings(client)
 
     printed, (warning,) = read(opened, "sales", visit=retype)
-    assert "warning: sales-2024-02.csv: column 'amount' is text because of 'many'" in printed
+    assert "\n  sales-2024-02.csv: column 'amount' is text because of 'many'" in printed
     assert warning.endswith("counts as missing (in sales-2024-02.csv).")
 
 

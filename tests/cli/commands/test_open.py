@@ -134,7 +134,7 @@ def test_a_text_among_numbers_is_reported(folder: Path, opened: Callable[..., st
     (folder / "fees.csv").write_text(fees)
     told = opened("fees.csv")
     assert "column 'amount' is text because of 'about 7'; the others are numbers" in told
-    assert "Use --set 'null-values=[about 7]'" in told
+    assert "Use --set 'null-words=[about 7]'" in told
     assert "measures  Fee, Rows" in told
 
 

@@ -170,7 +170,7 @@ def test_a_correction_that_no_longer_fits_is_named_and_returns_with_its_data(fol
         return list_warnings(client)
 
     printed, (warning,) = read(opened, "data", visit=work)
-    assert "warning: your field 'Revenue' is skipped" in printed
+    assert "\n  your field 'Revenue' is skipped" in printed
     assert "price" in warning
     products.write_text(PRODUCTS)
     printed, totals = read(opened, "data", visit=lambda client: query(client, "Revenue", "Double"))
@@ -330,7 +330,7 @@ def test_accepted_warnings_stay_away_until_their_facts_change(folder: Path, open
         return len(warnings)
 
     printed, count = read(opened, "data", visit=accept_all)
-    assert printed.count("warning:") == count >= 5
+    assert count >= printed.count("warning:") >= 4
     printed, warnings = read(opened, "data", "--save", "shop", visit=list_warnings)
     assert warnings == []
     assert "warning:" not in printed
@@ -411,7 +411,7 @@ def test_a_saved_application_names_a_new_sheet_that_it_does_not_read(folder: Pat
     opened("books.xlsx", "--save", "shop")
     write_workbook("Jan", "Feb", "Mar")
     with run_saved(folder / "shop") as client:
-        unread, _ = list_warnings(client)
+        unread, *_ = list_warnings(client)
     assert unread.startswith("books.xlsx has sheets with the columns of a table that are not read: Mar.")
 
 

@@ -141,7 +141,8 @@ const keepFigures = () => history.replaceState(null, "", writeState(state, { ...
 const createFigure = (name) => {
   const { caption, description } = cube.fields.get(name);
   const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, drawLabel(splitterOfCaptions(cube.fields)(caption)))];
-  return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), drawDoubt(cube, name, keepFigures), figure.element) };
+  figure.change.after(drawDoubt(cube, name, keepFigures) ?? "");
+  return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), figure.element) };
 };
 const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(entryOf(state.where, level), member)));
 

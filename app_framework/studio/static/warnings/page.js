@@ -14,7 +14,7 @@ const show = async () => {
 };
 const showAfterAccepting = async () => {
   await show();
-  place.querySelector("summary")?.focus(); // the button that had the focus is gone
+  /** @type {HTMLElement | null} */ (place.querySelector(".warnings > details > summary"))?.focus(); // the button that had the focus is gone
 };
 addEventListener("modelchange", show);
 show();

@@ -6,9 +6,10 @@ import { drawWarnings, readWarnings } from "./list.js";
 export const drawSeriousWarnings = (cube, prefix = "") => {
   const place = el("div", { "data-testid": "warnings", "aria-busy": "true" });
   const fill = async () => {
-    const { warnings, counted } = cube.has_warnings ? await readWarnings(cube.name) : { warnings: [], counted: "" };
-    const serious = warnings.filter((warning) => !warning.is_minor).map(({ text, effect }) => ({ text: prefix + text, effect }));
-    if (serious.length) place.append(drawWarnings(cube.name, { warnings: serious, files: [], counted: counted && prefix + counted }));
+    const { warnings, counted, headlines = {} } = cube.has_warnings ? await readWarnings(cube.name) : { warnings: [], counted: "", headlines: {} };
+    const serious = warnings.filter((warning) => !warning.is_minor).map(({ text, kind, effect }) => ({ text: kind ? text : prefix + text, kind, effect }));
+    const prefixed = Object.fromEntries(Object.entries(headlines).map(([kind, headline]) => [kind, prefix + headline]));
+    if (serious.length) place.append(drawWarnings(cube.name, { warnings: serious, files: [], headlines: prefixed, counted: counted && prefix + counted }));
     place.setAttribute("aria-busy", "false");
   };
   fill();
