@@ -184,3 +184,12 @@ def test_a_new_dashboard_is_written_as_an_object(node, folder):
     assert change_view(node, "*", "New", layout).is_success
     assert {"cube": "*", "name": "New", "layout": {"cards": cards}} in json.loads((folder / "views.json").read_text())
     assert change_view(node, "*", "New", None).is_success
+
+
+def test_a_viewer_gets_a_workbook_only_of_a_card_of_limited_size(node, viewer):
+    column = {"role": "measure", "type": "int64"}
+    card = {"name": "Notes", "columns": [column], "heads": [["n"]], "about": {}, "aboutName": "notes"}
+    path = "/embed/cubes/sales/workbook"
+    assert viewer.post(path, json=card | {"rows": [{"values": [1]}]}).content.startswith(b"PK")
+    assert Client(node).post(path, json=card | {"rows": []}).status_code == 401
+    assert "more than 250,000" in viewer.post(path, json=card | {"rows": [{"values": [1] * 300_000}]}).text

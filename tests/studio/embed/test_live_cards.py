@@ -132,8 +132,9 @@ def test_cards_share_their_statements_and_show_the_same_as_alone(browser, site, 
     def refuse_merged(route):
         results = route.fetch().json()
         problem = {"status": 400, "detail": "One of the measures has failed."}
-        is_shared = len(results) > 2
-        route.fulfill(json=[problem if is_shared and len(result["columns"]) > 2 else result for result in results])
+        # The products are all that their card has requested, so it would rightly show their error.
+        are_merged = [len(result["columns"]) > 2 and result["columns"][0]["name"] != "product" for result in results]
+        route.fulfill(json=[problem if is_merged else one for one, is_merged in zip(results, are_merged, strict=True)])
 
     browser.route("**/periods", lambda route: route.fulfill(status=403, json={}))  # as a node without this route does
     browser.route("**/cubes/query", refuse_merged)
