@@ -19,6 +19,7 @@ from types import FrameType
 from typing import Any
 
 from app_framework._internal.system.signals import cancel_interruption, interrupt_after
+from app_framework.boot.deferred_calls import RUNNING_CALLS
 from app_framework.boot.graph.container import ComponentStore
 from app_framework.boot.graph.definition import ContainerDefinition, Definition, FactoryKind
 from app_framework.boot.graph.wiring import Wiring
@@ -202,6 +203,7 @@ class LifecycleRunner:
             StartTimeoutError: when the time limit of the start is reached.
         """
         self._deadline_s = time.monotonic() + self._start_timeout_s
+        RUNNING_CALLS.set(self._store.delayed_calls)  # the tasks that components start inherit it
         background: dict[str, asyncio.Task[None]] = {}
         try:
             for name in self._wiring.order:
@@ -230,6 +232,7 @@ class LifecycleRunner:
             ComponentCreationError: when a component's start method raises.
             StartTimeoutError: when the time limit of the start is reached.
         """
+        RUNNING_CALLS.set(self._store.delayed_calls)
         for name, component in self._lifecycles():
             if name in self._started or not is_wanted(component):
                 continue
@@ -277,12 +280,19 @@ class LifecycleRunner:
         """
         calls = self._store.delayed_calls
 
-        async def wait() -> None:
+        def find_time_left_s() -> float:
             left_s = min(until_s - self._stop_timeout_s - time.monotonic(), self._phase_timeout_s)
-            await calls.wait(left_s if self._store.awaits_delayed_calls else 0)
+            return left_s if self._store.awaits_delayed_calls else 0
+
+        # A component cannot stop while one of its transactions waits for a call.
+        interruption = asyncio.get_running_loop().call_later(find_time_left_s(), calls.cancel_in_loop)
+
+        async def wait() -> None:
+            await calls.wait(find_time_left_s())
 
         async def finish() -> None:
             await wait()
+            interruption.cancel()
             await calls.stop_within(LATE_STOP_S / 2)
 
         # Requests end with the web server. Handlers of messages add calls until the last `Lifecycle` component stops.

@@ -32,9 +32,13 @@ class BackgroundTasks:
         """Run a coroutine until it ends or `stop` is called."""
         with working_for(None):  # others may need the work that a viewer's request happens to start
             task = asyncio.get_running_loop().create_task(work, name=f"{name} of {self._owner}", context=context)
+        self.adopt(task)
+        return task
+
+    def adopt(self, task: asyncio.Task[Any]) -> None:
+        """Treat a task that others have started like the own ones."""
         self._running.add(task)
         task.add_done_callback(self._ended)
-        return task
 
     def cancel(self) -> None:
         """Cancel all tasks without waiting for their end."""
@@ -51,10 +55,14 @@ class BackgroundTasks:
         if running := self._list_of_running_loop():
             await asyncio.wait(running, timeout=max(timeout_s, 0))  # a new task begins even without time
 
+    def cancel_in_loop(self) -> None:
+        """Cancel the tasks of the running event loop without waiting for their end."""
+        for task in self._list_of_running_loop():
+            task.get_loop().call_soon(task.cancel)  # a new task begins first, so that it notices its cancellation
+
     async def stop_within(self, timeout_s: float) -> None:
         """Cancel the tasks of the running event loop, and wait for a limited time until they have ended."""
-        for task in self._list_of_running_loop():
-            task.cancel()
+        self.cancel_in_loop()
         await self.wait(timeout_s)
 
     def _list_of_running_loop(self) -> list[asyncio.Task[Any]]:

@@ -213,12 +213,14 @@ class OpenRequests:
         closing: whether the server is closing.
         rechecks_logins: whether the login of an open request is checked again every second.
         sockets: the WebSockets whose handlers have not returned.
+        interrupt_calls: ends the calls with `@after_commit`, for which the responses of committed requests wait.
     """
 
     def __init__(self) -> None:
         self.closing = False
         self.rechecks_logins = True
         self.sockets: set[OpenRequest] = set()
+        self.interrupt_calls: Callable[[], None] = lambda: None
         self._requests: set[OpenRequest] = set()
         self.add = self._requests.add
         self.discard = self._requests.discard
@@ -239,6 +241,7 @@ class OpenRequests:
             self.end_sockets()
             await asyncio.wait({ended}, timeout=drain_s - noticed_s)
         if not ended.done():
+            self.interrupt_calls()
             self.end()
             await asyncio.wait({ended}, timeout=CANCEL_WAIT_S)
 
