@@ -93,7 +93,7 @@ class NestedDefaults:
     def _rebuild(self, kind: Any, values: Mapping[str, object]) -> object:
         """Return an object with some values of a default; None if its class refuses them."""
         try:
-            if is_dataclass(kind):
+            if isinstance(kind, type) and is_dataclass(kind):
                 return kind(**_copy_values(values))
             if _needs_input(kind):
                 return self._validate(kind, _write_input(kind, values))
@@ -173,7 +173,7 @@ def _define_field(value: object) -> tuple[object, object]:
 
 def _has_hooks(kind: Any) -> bool:
     """Return whether code of a class may change its fields after they were given."""
-    if is_dataclass(kind):
+    if isinstance(kind, type) and is_dataclass(kind):
         return hasattr(kind, "__post_init__") or is_pydantic_dataclass(kind)
     return _needs_input(kind) or kind.model_post_init is not BaseModel.model_post_init
 
