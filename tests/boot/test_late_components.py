@@ -118,6 +118,7 @@ class Late:
 RUNNER = ContextRunner(sources=[Late, Server])
 
 
+@pytest.mark.promise
 def test_the_first_use_of_one_begins_all_and_the_stop_ends_them_in_their_phase() -> None:
     with RUNNER.run() as context:
         story = context[Story]

@@ -21,6 +21,7 @@ from app_framework.boot import (
     on_missing_component,
     on_property,
 )
+from app_framework.errors import FrameworkError
 from app_framework.testing import ContextRunner, GoldenFiles
 
 T = TypeVar("T")
@@ -95,6 +96,16 @@ def test_a_tie_is_broken_by_primary_then_by_the_parameters_name() -> None:
     primary = component(primary=True)(type("PrimaryClock", (Clock,), {}))
     with _local(UtcClock, primary, ByName).run() as context:
         assert isinstance(context[ByName].clock, primary)
+
+
+def test_two_primary_components_are_a_tie() -> None:
+    class Timer:
+        def __init__(self, clock: Clock) -> None:
+            self.clock = clock
+
+    first, second = (component(primary=True)(type(name, (Clock,), {})) for name in ("AtomicClock", "RadioClock"))
+    with pytest.raises(FrameworkError, match=r"(?s)AtomicClock.*RadioClock"), _local(first, second, Timer).run():
+        pass
 
 
 class Repository(Generic[T]):

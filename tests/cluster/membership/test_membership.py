@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -310,6 +311,7 @@ def test_the_same_name_twice_is_refused_and_the_cluster_unchanged(tmp_path: Path
         await nodes.start("a")
         await nodes.start("b", "a")
         before = nodes.agents["a"].view().nodes
+        decisions = nodes.agents["a"].decisions()
         impostor = World(tmp_path / "elsewhere")
         impostor.network, impostor.hub, impostor.agents, impostor.urls = (
             nodes.network, nodes.hub, dict(nodes.agents), dict(nodes.urls),
@@ -318,6 +320,7 @@ def test_the_same_name_twice_is_refused_and_the_cluster_unchanged(tmp_path: Path
         with pytest.raises(NodeRefusedError, match=r"the name belongs to the member at http://b:8081"):
             await impostor.start("b", "a")
         assert nodes.agents["a"].view().nodes == before
+        assert nodes.agents["a"].decisions() == decisions
 
     run(tmp_path, scenario)
 
@@ -469,6 +472,22 @@ def test_a_graceful_stop_hands_over_without_a_pause(tmp_path: Path) -> None:
         await nodes.until(lambda: any(view.state == "LEADER" for view in nodes.views()))
         assert loop.time() - began_s < 0.2
         await nodes.until(lambda: nodes.agree(3, active=2))
+
+    run(tmp_path, scenario)
+
+
+def test_a_deposed_leader_does_not_renew_the_lease_of_its_successor(tmp_path: Path) -> None:
+    async def scenario(nodes: World) -> None:
+        await nodes.start("a")
+        session = nodes.agents["a"].session
+        assert session is not None
+        store = session.election.registry
+        async with store.writing:  # the next renewal waits here, and then finds the successor
+            await asyncio.sleep(store.rules.leader.renew_s * 1.1)
+            lease = replace(store.newest.lease, node="b", nonce="of the successor")
+            assert await store.write(replace(store.newest, lease=lease), store.revision)
+        await asyncio.sleep(0.1)
+        assert store.newest.lease == lease
 
     run(tmp_path, scenario)
 

@@ -145,6 +145,16 @@ def test_a_token_changes_with_the_writes_to_its_branch_only(database: Database, 
     assert database.fast_forward("offer", tokens[-1]).result().token not in ("", *tokens)
 
 
+def test_a_write_that_is_not_in_the_log_changes_the_token(database: Database) -> None:
+    position = Receipt(LOG_POSITION, "position", '{"branches": {"plan": {"changed": "entry-1"}}}')
+    core_of(database).submit_commit_job(lambda cursor: Receipts(cursor).record(position, [], 0)).result()
+    tokens = []
+    for amount in (5, 6):
+        put(database, "plan", "tea", amount)
+        tokens.append(database.branches["plan"].token)
+    assert tokens[0] != tokens[1]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("follow", [True, False])
 def test_rows_of_an_undeclared_table_refuse_the_approval_and_stay(tmp_path: Path, *, follow: bool) -> None:

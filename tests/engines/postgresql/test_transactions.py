@@ -80,6 +80,7 @@ def after_each_statement(monkeypatch: pytest.MonkeyPatch, work: Callable[[], obj
     monkeypatch.setattr(transaction.Transaction, "run", run_and_work)
 
 
+@pytest.mark.promise
 def test_the_statements_of_a_result_read_one_snapshot(
     database: ForeignDatabase, address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -70,6 +70,15 @@ def test_a_removed_outlier_has_no_lasting_effect(cube: Cube, outlier: float) -> 
     assert built_version(cube) == cube.database.version
 
 
+def test_a_group_leaves_with_its_last_row(cube: Cube) -> None:
+    built = built_version(cube)
+    assert len(read(cube, "units", levels=LEVELS)) == 2
+    delete(cube, 99)
+    assert scan(cube, "units", levels=LEVELS).endswith("and removals")
+    assert [row[-1] for row in read(cube, "units", levels=LEVELS)] == [99]
+    assert built_version(cube) == built
+
+
 def test_a_removed_extreme_is_read_from_rows(cube: Cube) -> None:
     delete(cube, 99)
     assert read(cube, "heaviest", "latest") == [(98.5, 98)]
