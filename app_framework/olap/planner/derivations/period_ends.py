@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from app_framework.database.model.datatype import BIGINT
 from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import (
     AtEnd,
@@ -18,15 +19,23 @@ from app_framework.olap.model.calculation import (
     Signed,
 )
 from app_framework.olap.model.calendar import TIMES
-from app_framework.olap.model.cube_model import CalculatedMeasure, applications_of, uses_of
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    FormulaMeasure,
+    applications_of,
+    built_on,
+    uses_of,
+)
 from app_framework.olap.model.dimension import Level, place_of, read_by
 from app_framework.olap.model.time_levels import decides, holds_along, is_above, is_in_calendar
 from app_framework.olap.planner.cuboids import ROWS, lifted_hierarchies, target
 from app_framework.olap.planner.derivations.cells_without_rows import mask_window
-from app_framework.olap.planner.derivations.demand import Demand, Derivation, LastMembers, Read
+from app_framework.olap.planner.derivations.demand import Demand, Derivation, LastMembers, Read, find_valued
 from app_framework.olap.planner.derivations.ignored_filters import find_left_filters
 from app_framework.olap.planner.derivations.own_calendars import OwnLevels, mask_foreign_cells
 from app_framework.olap.planner.running_totals import is_running_total
+from app_framework.olap.planner.windows import has_value
 
 
 def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
@@ -41,6 +50,8 @@ def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
         return None
     last = _define_last_member(demand, walk)
     demand, base, look_back = mask_window(demand, walk, last.path)
+    if walk.merged:
+        demand, base = _mark_valued_in_any(demand, base)
     last = _fit_last_member(demand, replace(last, base=walk.valued_by or base, look_back=look_back))
     end = AtEnd(f"#each {demand.name}", demand.name, last)
     if not moves and not cuboid.windows:  # each cell gets its last day anyway, whoever has rows on it
@@ -49,6 +60,33 @@ def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
     if moves or (is_running_total(walk, demand.known) and not cuboid.windows):
         end = _leave_filters(demand, walk, end)
     return _read_at_end(demand, end, shown)
+
+
+def _mark_valued_in_any(demand: Demand, name: str) -> tuple[Demand, str]:
+    """Return a measure that has a value wherever an operand of a formula over several applications has one.
+
+    A window over the rows of `sold - target` still changes in a month that has only a target, where the formula itself
+    is null. Any other measure is returned as it is.
+    """
+    measure = demand.known[name]
+    aggregates = (part for part in built_on([name], demand.known) if isinstance(part, AggregateMeasure))
+    if len({aggregate.applications for aggregate in aggregates}) <= 1:
+        return demand, name
+    marked = f"#any {name}"
+    if isinstance(measure, FormulaMeasure):
+        operands = []
+        for used in measure.uses:
+            demand, operand = _mark_valued_in_any(demand, used)
+            operands.append(operand)
+        tests = " OR ".join(has_value(find_valued(operand, demand.known)) for operand in operands)
+        sql = f"CASE WHEN {tests} THEN 1 END"
+        formula = FormulaMeasure(marked, "formula", measure.text, BIGINT, "derived", sql=sql, uses=(*operands,))
+        return demand.with_derived(formula), marked
+    if isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Filtered):
+        demand, of = _mark_valued_in_any(demand, measure.calculation.of)
+        filtered = replace(measure, name=marked, type=BIGINT, calculation=replace(measure.calculation, of=of))
+        return demand.with_derived(filtered), marked
+    return demand, name
 
 
 def read_balance(demand: Demand, closing: Closing) -> Derivation:
