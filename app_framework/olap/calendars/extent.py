@@ -132,7 +132,8 @@ def cut_after_selected(calendar: Calendar, days: str, passes: str) -> str:
     """Write the days up to the last facts, or up to the end of the filters if these select only later days.
 
     A filter that still selects days in the last year before the horizon, such as one on April, has no end of its own.
-    It ends with the calendar table. Filters that select only earlier days get these, for windows that look ahead.
+    It ends with the calendar table. Filters that select only earlier days get these, for windows and shifts that look
+    ahead. A shift reads only days that count, so for it they do.
     """
     first, last = (f"{end}({DATE}) FILTER ({_PASSES} AND {TIME} >= low) OVER ()" for end in ("min", "max"))
     in_table = f"max({DATE}) FILTER ({_PASSES} AND {DATE} BETWEEN low AND listed) OVER ()"
@@ -140,14 +141,17 @@ def cut_after_selected(calendar: Calendar, days: str, passes: str) -> str:
     end = f"greatest(high, CASE WHEN horizon > high AND {first} > high THEN {end} END) AS {_END}"
     begin = f"CASE WHEN {first} IS NULL THEN min({DATE}) FILTER ({_PASSES}) OVER () END AS {_BEGIN}"
     marked = f"SELECT *, {passes} AS {_PASSES} FROM ({days}) AS t, ends"
-    counts = f"{COUNTS} OR ({DATE} > high AND {DATE} <= {_END}) AS {COUNTS}"
+    counts = f"{COUNTS} OR ({DATE} > high AND {DATE} <= {_END})"
+    if calendar.moves:
+        counts += f" OR coalesce({DATE} >= {_BEGIN} AND {TIME} < low, false)"
     unit = calendar.clock[-1].part[0] if calendar.clock[-1].part else "day"
     low = f"date_trunc('{unit}', least({_BEGIN}, earliest) - {calendar.margin})"
     high = f"greatest({_END}, latest) + {calendar.margin}"
     is_near = f"{DATE} <= {high} AND ({DATE} >= {low} OR origin = low)"
     return (
         f"SELECT * EXCLUDE (low, high, listed, origin, horizon, earliest, latest, {_PASSES}, {_BEGIN}, {_END})"
-        f" REPLACE ({counts})\nFROM (SELECT *, {begin}, {end} FROM ({marked}))\nWHERE {HAS_FACTS} OR {is_near}"
+        f" REPLACE ({counts} AS {COUNTS})"
+        f"\nFROM (SELECT *, {begin}, {end} FROM ({marked}))\nWHERE {HAS_FACTS} OR {is_near}"
     )
 
 
@@ -169,8 +173,9 @@ def write_period_ends(calendar: Calendar, passes: str) -> str:
     if calendar.others:
         is_other = calendar.match(calendar.others, "t", "others")
         spans.append(f"SELECT 'others', {span} SEMI JOIN others ON {is_other} HAVING {has_end}")
+    begins = "origin <> 'others'" if calendar.moves else "origin = 'facts'"  # a shift reads only periods that count
     return (
-        "SELECT min(low) FILTER (origin = 'facts') AS low, max(high) FILTER (origin <> 'others') AS high,"
+        f"SELECT min(low) FILTER ({begins}) AS low, max(high) FILTER (origin <> 'others') AS high,"
         f" min(low) AS earliest, max(high) AS latest FROM ({' UNION ALL '.join(spans)})"
     )
 

@@ -1,6 +1,7 @@
 """Cells before the first row, and the periods of a cube that has only expressions of its date."""
 
 from datetime import date, timedelta
+from itertools import product
 
 import pytest
 
@@ -62,6 +63,29 @@ def test_a_window_looks_ahead_from_a_month_before_the_first_row(hierarchy, level
         if hierarchy == "table":
             found = ask(shop, ahead, ["year", "month"], all_members=["year", "month"])
             assert [*found.items()][:2] == [((2024, 11), 1), ((2024, 12), 11)]
+
+
+@pytest.mark.promise
+def test_days_before_the_first_row_read_exactly_the_days_to_which_a_shift_leads():
+    ahead = {"date_shift": "sold", "level": "date", "by": "-P2M"}
+    with open_shop("columns") as shop:
+        assert ask(shop, ahead, where={"date": {"from": "2024-11-01", "to": "2024-12-14"}}) == {(): 1}
+        assert ask(shop, ahead, where={"date": "2024-12-15"}) == {(): 10}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("hierarchy", "level"), [*product(["table", "columns"], ["date", "month"]), ("fiscal", "month")]
+)
+@pytest.mark.parametrize("by", ["-P2M", {"month": -2}], ids=str)
+def test_a_shift_looks_ahead_from_a_month_before_the_first_row(hierarchy, level, by):
+    ahead = {"date_shift": "sold", "level": level, "by": by}
+    year, december = (2025, 6) if hierarchy == "fiscal" else (2024, 12)
+    with open_shop(hierarchy) as shop:
+        for month, expected in enumerate([None, 1, 10], december - 2):
+            query = CubeQuery(["x"], define={"x": ahead}, where={"year": year, "month": month})
+            assert shop.cube.query_sync(query).rows == [(expected,)]
+        assert prove(shop.cube, query, {}).value == 10
 
 
 @pytest.mark.slow
