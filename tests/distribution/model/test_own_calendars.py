@@ -26,6 +26,7 @@ AMONG_SHOWN_CELLS = ("shift", "counted window")
 """The kinds that are null in a cell without rows of their own, and read the cells that a query shows."""
 BY_NAME = {whole.name: whole for whole in WHOLES}
 GAP = {"gap": {"formula": "coalesce(sold, 0) - coalesce(target, 0)"}}
+NULLABLE_GAP = {"nullable": {"formula": "sold - target"}}
 
 
 @pytest.fixture(scope="module")
@@ -86,8 +87,8 @@ def test_a_window_over_a_difference_of_two_parts_is_the_difference_of_their_wind
     for options in ({"window": THREE_PERIODS[whole.period]}, chance.choice([{}, {"partition": "year"}])):
         window = options | {"level": whole.period}
         query = draw_query(chance, whole) | {"all_members": []}
-        define = GAP | {"x": window | {"cumulative": "gap"}}
-        found = read_cells(node, whole.name, ["x"], **query, define=define)
+        define = GAP | NULLABLE_GAP | {"x": window | {"cumulative": "gap"}, "y": window | {"cumulative": "nullable"}}
+        found = read_cells(node, whole.name, ["x", "y"], **query, define=define)
 
         # A longer cell is read at its last period with rows in either part, in whichever shop.
         on_time = {name: body for name, body in query["where"].items() if name != "shop"}
@@ -109,6 +110,24 @@ def test_a_window_over_a_difference_of_two_parts_is_the_difference_of_their_wind
                 for table, of in (("sales", "sold"), ("budget", "target"))
             )
             assert found[cell][0] == (sold or 0) - (target or 0), (cell, window, query)
+            assert found[cell][1] == (None if None in (sold, target) else sold - target), (cell, window, query)
+
+
+@pytest.mark.parametrize("whole", WHOLES, ids=lambda whole: f"{whole.calendar} by {whole.period}")
+def test_the_period_before_the_first_row_of_a_part_reads_the_next_one(node, whole):
+    table, other = ("sales", "budget") if whole.extent == "long budget" else ("budget", "sales")
+    of, beside = MEASURES[table][0], MEASURES[other][0]
+    periods = list(dict.fromkeys(map(whole.find_members, DAYS)))
+    levels = ["year", whole.period]
+    own = read_cells(node, whole.part(table), [of], levels)
+    first = min(own, key=periods.index)
+    cell = periods[periods.index(first) - 1]
+    where = dict(zip(levels, cell, strict=True))
+    for level in whole.list_levels(table)[1:]:
+        define = list_measures(of, level, whole.period)["period after"]
+        assert read_cells(node, whole.part(table), ["x"], where=where, define=define)[()] == own[first], level
+        assert read_cells(node, whole.name, ["x", beside], where=where, define=define)[()][:1] == own[first], level
+        assert read_cells(node, whole.name, ["x", beside], levels, define=define)[cell][:1] == own[first], level
 
 
 @pytest.mark.parametrize("whole", WHOLES, ids=lambda whole: f"{whole.calendar} by {whole.period}")
@@ -236,3 +255,52 @@ def test_other_kinds_of_levels_have_the_values_of_their_part(tmp_path, periods, 
             assert len(cells) > 4
             for cell, (value, _) in cells.items():
                 assert value == read_one_cell(node, "sales", query, cell), (kind, cell)
+
+
+@pytest.fixture(scope="module")
+def small(tmp_path_factory):
+    files = {
+        "sales": "day,amount\n2025-02-10,1\n2025-04-10,2\n",
+        "budget": "day,amount\n2025-01-01,10\n2025-02-01,20\n2025-03-01,40\n2025-05-01,80\n",
+    }
+    parts = {
+        name: {
+            "base": name,
+            "dimensions": {"Time": {"date": "day", "levels": ["year", "month", *below]}},
+            "measures": {of: {"sum": "amount"}, count: {"count": "*"}},
+        }
+        for name, below, of, count in (("sales", ["date"], "sold", "orders"), ("budget", [], "target", "plans"))
+    }
+    with prepare_whole(tmp_path_factory.mktemp("small"), files, parts).run() as context:
+        yield context
+
+
+@pytest.mark.parametrize(
+    ("define", "total"),
+    [
+        ({"y": {"formula": "sold - target"}}, -147),
+        ({"y": {"formula": "sold / target"}}, 0.02),
+        ({"y": {"formula": "sold - plans"}}, -1),
+        ({"z": {"formula": "sold - target"}, "y": {"formula": "2 * z"}}, -294),
+        ({"z": {"formula": "sold - target"}, "y": {"filter": "z", "where": {"month": {"to": 4}}}}, -67),
+    ],
+    ids=str,
+)
+def test_a_running_total_of_two_parts_ends_with_the_last_month_of_either(small, define, total):
+    define = define | {"x": {"cumulative": "y", "level": "month", "partition": "year"}}
+    cells = read_cells(small, "shop", ["x"], ["year", "month"], define=define, totals="all")
+    assert cells[2025, 5] == cells[2025, None] == cells[None, None] == (total,)
+
+
+def test_a_strict_shift_counts_the_members_of_the_whole_with_a_hint(small):
+    def ask(cube, levels=("year", "month"), **options):
+        define = {"x": {"shift": "sold", "level": "month", **options}}
+        return small[Manager].cubes[cube].query_sync(CubeQuery(["x"], levels, define=define))
+
+    in_part, in_whole = ask("sales", strict=True), ask("shop", strict=True)
+    assert (in_part.rows[-1], in_whole.rows[-1]) == ((2025, 4, 1), (2025, 4, None))
+    assert "'month' that only other fact tables have" in in_whole.hints[0]
+    assert not in_part.hints
+    assert not ask("shop").hints
+    assert not ask("shop", ["year"], strict=True).hints
+    assert not ask("shop", ["date"], level="date", strict=True).hints
