@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -40,11 +41,17 @@ ROWS_PER_MEMBER_MIN = 5
 """The rows that the members of a level need on average, so that files do not differ in it by chance."""
 SCENARIOS_MAX = 3
 """The most files that are versions of the same numbers, and named after them: actual, budget and forecast."""
+REPEATED_SHARE_MIN = 0.1
+"""The share of a file's rows that others must repeat under new ids. Fewer rows are alike by chance."""
 ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
 
 _THINGS = w.NUMBERED - {"category", "class", "employee", "group", "status", "type", "user"}
 """The things by which data is split into files. The others also tell versions and their authors apart."""
 _PAYMENTS = frozenset({"pay", "paid", "payday", "paydate", "payment", "payroll", "payout", "billing", "billed"})
+_POSITIONS = frozenset({"row", "rownum", "rowid", "line", "index", "idx", "seq", "sequence", "zeile"})
+_STAGE = re.compile(r"(?<![^\W\d_])(?:draft|preliminary|original|old|new|latest|backup)(?![^\W\d_])")
+"""The words that tell versions of a file apart, beside those of `COPY`."""
+_DOWNLOAD = re.compile(r"\(\d+\)")
 _SPAN_VALUES = ("low", "early", "middle", "late", "high")
 
 
@@ -216,9 +223,9 @@ class FileOverlaps:
             if names and not any(VERSION.search(name.casefold()) for name in names):
                 members, apart = self._write_partition(rows)
                 names = find(f"{overlapping} AND NOT ({apart})", f"FROM ({spans}) JOIN ({members}) USING (name)")
-                if self._has_unique_ids():
-                    versions = _list_versions(names)
-                    names = [name for name in names if name in versions]
+                if names and (ids := self._list_unique_ids()):
+                    suspects = _list_versions(names, files) | self._find_renumbered_files(reader, rows, ids)
+                    names = [name for name in names if name in suspects]
         if dates:
             twins = find(f"a.series = b.series AND ({' OR '.join(map(_share_half, dates))})")
             # Numbered stores all have the same period. Among numbered downloads, a repeated one is the exception.
@@ -229,7 +236,7 @@ class FileOverlaps:
                 same = (f"(a.low{n} = a.high{n} OR {_share_half(n)})" for n in dates)
                 repeated = find(f"a.series = b.series AND {' AND '.join(same)}")
                 names = [*dict.fromkeys([*names, *(name for name in repeated if name in twins)])]
-        if len(doubtful := self._drop_distinct_files(reader, rows, names)) > 1:
+        if len(doubtful := self._drop_distinct_files(reader, rows, names, files)) > 1:
             cause = "although their periods overlap" if timelines else "because they have the same columns"
             hint = f"group or filter by the level {self._level}" if self._level else ADD_LEVEL
             ending = f" are added up, {cause}. To tell them apart, {hint}"
@@ -243,15 +250,38 @@ class FileOverlaps:
                 other_texts=(_list_files(names) + ending,),
             )
 
-    def _drop_distinct_files(self, reader: Reader, rows: str, names: Sequence[str]) -> list[str]:
+    def _drop_distinct_files(self, reader: Reader, rows: str, names: Sequence[str], files: Sequence[str]) -> list[str]:
         """Return overlapping files without those whose ids show that they repeat no row. Versions of a file stay."""
         if not names:
             return []
-        distinct = {name for column in self._list_row_keys() for name in self._find_owners(reader, rows, column)}
-        suspects = _list_versions(names) | ({*names} - distinct)
+        owners = {column: self._find_owners(reader, rows, column) for column in self._list_row_keys()}
+        distinct = {name for own in owners.values() for name in own}
+        # A payroll does repeat its rows on each payday.
+        ids = [column for column, own in owners.items() if own and self._roles.profile.columns[column].kind != "date"]
+        if ids:
+            distinct -= self._find_renumbered_files(reader, rows, ids)
+        suspects = _list_versions(names, files) | ({*names} - distinct)
         series = {name_file_series(name) for name in suspects}
         # A budget without ids overlaps the months, whatever ids these have.
         return [name for name in names if name in suspects or series - {name_file_series(name)}]
+
+    def _find_renumbered_files(self, reader: Reader, rows: str, ids: Collection[str]) -> set[str]:
+        """Return the files that share many rows apart from their `ids`, which an export may assign anew."""
+        profiles = self._roles.profile.columns
+        columns = [name for name in self._columns if name not in ids and not _is_row_number(profiles[name])]
+        if not columns:
+            return set()
+        contents = (
+            f"SELECT hash({', '.join(map(quote, columns))}) AS content, {self._file} AS file, count(*) AS uses"
+            f" FROM {rows} WHERE {self._file} IS NOT NULL GROUP BY 1, 2"
+        )
+        shared = f"SELECT *, count(*) OVER (PARTITION BY content) > 1 AS is_shared FROM ({contents})"
+        is_repeated = f"sum(uses) FILTER (is_shared) >= {REPEATED_SHARE_MIN} * sum(uses)"
+        copies = f"SELECT file FROM shared GROUP BY 1 HAVING {is_repeated}"
+        # The original of a short copy may be much longer.
+        copied = f"SELECT content FROM shared WHERE file IN ({copies})"
+        found = reader.rows(f"WITH shared AS ({shared}) SELECT DISTINCT file FROM shared WHERE content IN ({copied})")
+        return {str(name) for (name,) in found}
 
     def _list_row_keys(self) -> list[str]:
         """Return the columns in which a repeated row would have the same value, and few other rows do."""
@@ -261,7 +291,7 @@ class FileOverlaps:
             is_code = column.kind in ("text", "integer") and role.reason != SPREADSHEET_DATE
             # The rows of a budget have other labels than those of the sales, so only a series trusts any such column.
             is_named = w.has_word(column.words, w.CODES) or (self._is_series and role.role is Use.ID)
-            if is_code and is_named and LINES_MAX * column.distinct >= column.filled:
+            if is_code and is_named and not _is_row_number(column) and LINES_MAX * column.distinct >= column.filled:
                 ids.append(column)
         ids.sort(key=lambda column: -column.distinct)
         dates = (role.column for role in self._roles.having(Use.DATE))
@@ -301,9 +331,10 @@ class FileOverlaps:
         members = f"SELECT {self._file} AS name{''.join(lists)} FROM {rows} GROUP BY 1"
         return members, " OR ".join(["false", *apart])
 
-    def _has_unique_ids(self) -> bool:
+    def _list_unique_ids(self) -> list[str]:
         codes = (column for column in self._roles.profile.columns.values() if w.has_word(column.words, w.CODES))
-        return any(column.is_unique and column.kind in ("text", "integer") for column in codes)
+        unique = (column for column in codes if column.is_unique and column.kind in ("text", "integer"))
+        return [column.name for column in unique if not _is_row_number(column)]
 
 
 def _select_spans(files: Sequence[str], periods: FilePeriods, shared: Sequence[_SharedRows]) -> str:
@@ -363,15 +394,25 @@ def _is_payday(column: ColumnProfile, file_count: int) -> bool:
     return column.distinct <= file_count and not _PAYMENTS.isdisjoint(column.words)
 
 
-def _list_versions(names: Sequence[str]) -> set[str]:
-    """Return the files whose names differ from another one only in a version, or in the mark of a dated copy."""
+def _is_row_number(column: ColumnProfile) -> bool:
+    """Return whether a column has the position of a row in its export, which says nothing about its content."""
+    words = {*column.words}
+    is_named = column.words in w.ROW_NUMBERS or bool(words & _POSITIONS and words <= _POSITIONS | w.CODES)
+    return column.kind == "integer" and is_named
+
+
+def _list_versions(names: Sequence[str], files: Sequence[str]) -> set[str]:
+    """Return those of some `names` that differ from another one only in a version, or in the mark of a copy."""
+    downloads = Counter(_DOWNLOAD.sub("", remove_suffixes(name)).strip() for name in files)
     originals: dict[str, set[str]] = {}
     for name in names:
         stem = remove_suffixes(name)
-        original = COPY.sub("", stem)
-        if not VERSION.search(stem) and original != stem and remove_periods(original) == original:
+        unnumbered = _DOWNLOAD.sub("", stem).strip()
+        is_undated = not VERSION.search(stem) and remove_periods(unnumbered) == unnumbered
+        if unnumbered != stem and is_undated and downloads[unnumbered] > SCENARIOS_MAX:
             continue  # downloads of other periods are numbered, too
-        originals.setdefault(re.sub(r"[\W_]+", " ", VERSION.sub("", original)).strip(), set()).add(name)
+        original = VERSION.sub("", _STAGE.sub("", COPY.sub("", stem)))
+        originals.setdefault(re.sub(r"[\W_]+", " ", original).strip(), set()).add(name)
     return {name for versions in originals.values() if len(versions) > 1 for name in versions}
 
 

@@ -250,3 +250,26 @@ def test_a_warning_that_names_more_amounts_stays_accepted_by_its_former_id(tmp_p
     (warning,) = open_folder(write_folder(tmp_path, files)).warnings
     assert warning.columns == ("card_fee", "amount")
     assert warning in AcceptedWarnings({ModelWarning("currencies", "", ("sales", "card_currency", "card_fee")).id: ""})
+
+
+def number_rows(column: str, first: int, lines: list[str]) -> list[str]:
+    return [f"{column},{lines[0]}", *(f"{number},{line}" for number, line in enumerate(lines[1:], first))]
+
+
+@pytest.mark.parametrize(
+    ("names", "column", "amount", "kinds"),
+    [
+        (("export_2024-04-01", "export_2024-04-05"), "invoice_id", "{}.5", ["overlap"]),
+        (("sales", "bookings"), "invoice_id", "{}.5", ["overlap"]),
+        (("export_2024-04-01", "export_2024-04-05"), "row_id", "{}.75", ["overlap"]),
+        (("plan", "plan (1)"), "invoice_id", "{}.75", ["overlap"]),
+        (("plan_draft", "plan_final"), "invoice_id", "{}.75", ["overlap"]),
+        (("export_2024-04-01", "export_2024-04-05"), "invoice_id", "{}.75", []),
+        (("sales", "bookings"), "invoice_id", "{}.75", []),
+    ],
+)
+def test_new_ids_excuse_no_repeated_rows_and_no_versions(
+    tmp_path: Path, names: tuple[str, str], column: str, amount: str, kinds: list[str]
+) -> None:
+    files = {names[0]: number_rows(column, 1, export(3)), names[1]: number_rows(column, 63, export(3, amount=amount))}
+    assert open_folder(write_folder(tmp_path, files)).kinds == kinds
