@@ -48,8 +48,8 @@ class ChangedColumnError(EngineUnavailableError):
     """Raised when a query reads a column that is no longer what the node has found at its start."""
 
     def __init__(self, engine: str, table: str, column: str, change: str) -> None:
-        cure = "Queries that read it are refused until it is as before, or the node is restarted"
-        super().__init__(f"engine {engine!r}: column {column!r} of table {table!r} {change}. {cure}")
+        advice = "Queries that read it are refused until it is as before, or the node is restarted"
+        super().__init__(f"engine {engine!r}: column {column!r} of table {table!r} {change}. {advice}")
 
 
 class StaleColumnsError(EngineUnavailableError):

@@ -45,7 +45,7 @@ Columns = Callable[[Level], tuple[str, str]]
 
 
 class Grain(Enum):
-    """What a row of a calendar stands for."""
+    """The meaning of a row of a calendar."""
 
     DAYS = auto()  # a day; a month, quarter or year if the query reads nothing finer
     TIMES = auto()  # a single time that facts have, or to which a shift leads
