@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations, pairwise
 from math import isfinite
 
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.quoting import literal, quote
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
 
 ROWS_READ = 500
@@ -33,10 +33,15 @@ def find_balances(
     keys = sorted(accounts, key=lambda column: "account" not in column.words)[:ACCOUNTS_MAX]
     selected = [f"CAST({quote(column.name)} AS DOUBLE)" for column in numbers]
     selected += [f"hash({quote(column.name)})" for column in keys]
+    dates = [column for column in table.columns.values() if column.kind == "date"][:1]
+    selected += map(_write_seconds, dates)
     rows = reader.rows(f"SELECT {', '.join(selected)} FROM {quote(table.name)} ORDER BY rowid LIMIT {ROWS_READ}")  # noqa: S608
     columns = [*zip(*rows, strict=True)]
     values = [[cell if isinstance(cell, float) and isfinite(cell) else 0.0 for cell in own] for own in columns]
-    orders = [[*pairwise(range(len(rows)))], *map(_list_steps, columns[len(numbers) :])]
+    owners = columns[len(numbers) : len(numbers) + len(keys)]
+    orders: list[Steps] = []
+    for places in _list_sequences(len(rows), values[-1] if dates and rows else ()):
+        orders += [[*pairwise(places)], *(_list_steps(own, places) for own in owners)]
     movements = [*_list_movements(values[: len(numbers)])]
     for place, column in enumerate(numbers[: len(candidates)]):
         amounts = [own for sources, own in movements if place not in sources]
@@ -45,11 +50,28 @@ def find_balances(
             yield column
 
 
-def _list_steps(accounts: Sequence[object]) -> Steps:
+def _write_seconds(column: ColumnProfile) -> str:
+    """Return the SQL of a date as a number. The column may hold texts or numbers such as 20241231."""
+    time = quote(column.name)
+    if column.date_format:
+        time = f"try_strptime(CAST({time} AS VARCHAR), {literal(column.date_format)})"
+    return f"CAST(try(epoch({time})) AS DOUBLE)"
+
+
+def _list_sequences(count: int, times: Numbers) -> list[tuple[int, ...]]:
+    """Return the places of the rows as they stand, and by date: the days may descend while the rows of each ascend."""
+    sequences = [tuple(range(count))]
+    if times:
+        sequences += [tuple(sorted(range(count), key=times.__getitem__, reverse=way)) for way in (False, True)]
+    return [*dict.fromkeys(sequences)]
+
+
+def _list_steps(accounts: Sequence[object], places: Sequence[int]) -> Steps:
     """Return the rows that follow each other within an account."""
     latest: dict[object, int] = {}
     steps = []
-    for place, account in enumerate(accounts):
+    for place in places:
+        account = accounts[place]
         if account in latest:
             steps.append((latest[account], place))
         latest[account] = place

@@ -52,11 +52,15 @@ class _Filling:
         return len(self.counts) / _count_days(self.period)
 
     @property
-    def pause(self) -> Gap:
-        """The longest run of days without rows."""
+    def pauses(self) -> list[Gap]:
+        """The runs of days without rows, of which some have no days."""
         days = [self.period[0] - DAY, *sorted(self.counts), self.period[1] + DAY]
-        before, after = max(pairwise(days), key=lambda pair: pair[1] - pair[0])
-        return before + DAY, after - DAY
+        return [(before + DAY, after - DAY) for before, after in pairwise(days)]
+
+    @property
+    def pause(self) -> Gap:
+        """The longest of them."""
+        return max(self.pauses, key=_count_days)
 
 
 def describe_partial_files(
@@ -74,15 +78,16 @@ def describe_partial_files(
     counts = periods.count_days_by_file(timeline)
     found = [*known]
     for kind, assigned in candidates:
-        for files, gap in _find_unfilled(assigned, counts):
-            if all(gap[1] < first or last < gap[0] for first, last in found):
-                found += [gap] if kind == "gap" else []
+        for files, unfilled in _find_unfilled(assigned, counts):
+            if gaps := [gap for gap in unfilled if all(gap[1] < first or last < gap[0] for first, last in found)]:
+                found += gaps if kind == "gap" else []
+                days = join_names(map(name_gap, gaps))
                 verb = "has" if len(files) == 1 else "have"
                 text = (
-                    f"{join_names(files)} {verb} no rows for {name_gap(gap)}, unlike the files of other periods, so"
+                    f"{join_names(files)} {verb} no rows for {days}, unlike the files of other periods, so"
                     " totals lack these rows. If the export broke off, repeat it"
                 )
-                yield ModelWarning(kind, text, (*files, gap), (table,), gaps=(gap,), files=(*files,))
+                yield ModelWarning(kind, text, (*files, *gaps), (table,), gaps=(*gaps,), files=(*files,))
 
 
 def describe_files_without_amounts(table: str, periods: FilePeriods, empty: Sequence[str]) -> Iterator[ModelWarning]:
@@ -142,7 +147,7 @@ def _place_period(periods: Sequence[Span], place: int, step: float) -> Gap:
 
 def _find_unfilled(
     assigned: Mapping[Gap, Sequence[str]], counts: Mapping[str, Mapping[date, int]]
-) -> Iterator[tuple[Sequence[str], Gap]]:
+) -> Iterator[tuple[Sequence[str], list[Gap]]]:
     """Yield the files of each period that they fill too little, with the days that they lack."""
     every: Counter[date] = Counter()
     fillings = []
@@ -169,9 +174,17 @@ def _find_unfilled(
         is_long_pause = 3 * missing_days >= length and missing_days > 2 * usual_pause
         is_significant = (usual_share - filling.share) * length >= MISSING_DAYS_MIN and missing_rows >= MISSING_ROWS_MIN
         if is_sparser and is_long_pause and is_significant:
-            of_other_files = sum(count for day, count in every.items() if first <= day <= last)
-            if of_other_files <= STRAY_SHARE_MAX * missing_rows:
-                yield filling.files, (first, last)
+            long = [own for own in filling.pauses if _count_days(own) >= max(MISSING_DAYS_MIN, 2 * usual_pause + 1)]
+            pauses = sorted({filling.pause, *(own for own in long if place or own[0] != filling.period[0])})
+            gaps = [own for own in pauses if _is_unfilled(own, every, rows_per_day)]
+            if filling.pause in gaps:
+                yield filling.files, gaps
+
+
+def _is_unfilled(pause: Gap, counts: Mapping[date, int], rows_per_day: float) -> bool:
+    """Return whether the other files have no more than some late postings in the pause of a file."""
+    rows = sum(count for day, count in counts.items() if pause[0] <= day <= pause[1])
+    return rows <= STRAY_SHARE_MAX * _count_days(pause) * rows_per_day
 
 
 def _count_days(days: Gap) -> int:
