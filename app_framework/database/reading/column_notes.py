@@ -38,6 +38,19 @@ class ColumnNote:
     # The settings of the whole source that the advice begins with, by their names in `FileSettings`.
     source_settings: Mapping[str, object] = field(default_factory=dict, compare=False)
 
+    @property
+    def null_words(self) -> tuple[str, ...]:
+        """The `null-words` that it advises, if any."""
+        words = self.source_settings.get("null_words")
+        return words if isinstance(words, tuple) else ()
+
+    def share_null_words(self, words: Sequence[str]) -> ColumnNote:
+        """Return the note with the `null-words` of all columns. A source has one list, so a second would replace it."""
+        if not self.null_words:
+            return self
+        advice = self.advice.replace(setting("null-words", [*self.null_words]), setting("null-words", [*words]), 1)
+        return replace(self, advice=advice, source_settings={**self.source_settings, "null_words": (*words,)})
+
     def protect(self, converted: Sequence[str], lost: Sequence[str]) -> ColumnNote:
         """Return the note with an advice that keeps `converted` columns as text, and names those that become text."""
         advice = self.advice

@@ -204,6 +204,8 @@ class ColumnTypes:
             if own and not own.files and reading.type == VARCHAR and not reading.note.advises_setting:
                 reading = replace(reading, note=own.note)
             readings.append(replace(reading, nulls=column.nulls, has_spaces=column.has_spaces))
+        null_words = [*dict.fromkeys(word for reading in readings for word in reading.note.null_words)]
+        readings = [replace(reading, note=reading.note.share_null_words(null_words)) for reading in readings]
         return self._add_files_to_notes(self._protect_other_columns(columns, readings))
 
     def _protect_other_columns(
