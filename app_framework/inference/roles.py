@@ -49,7 +49,14 @@ SPREADSHEET_DAYS = range(10_000, 73_051)
 """The numbers with which spreadsheets store the days from 1927 to 2099."""
 SPREADSHEET_DATE = "days since 1899-12-30, as spreadsheets store dates"
 IN_DOUBT = "nothing suggests that it can be summed"
-RUNNING_BALANCE = "a running balance, which cannot be summed"
+RUNNING_BALANCE = "it looks like a running balance, which cannot be summed"
+DOUBTS: Mapping[str, str] = MappingProxyType(
+    {
+        IN_DOUBT: "nothing shows that the values are amounts",
+        RUNNING_BALANCE: "the values look like a running balance",  # as an amount beside its change does, too
+    }
+)
+"""The reasons for an average that are only guesses, each with its words in the summary."""
 
 _PARTS: Mapping[str, tuple[str, int, int]] = MappingProxyType(
     {

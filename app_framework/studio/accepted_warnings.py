@@ -27,6 +27,14 @@ class AcceptedWarnings:
             return True
         return bool(warning.former_parts) and self._keys.issuperset(map(_normalise, warning.former_parts))
 
+    def renew_ids(self, present: Sequence[ModelWarning]) -> AcceptedWarnings:
+        """Return a set with the present ids for former ones, which would also fit a warning that says more."""
+        entries = dict(self.entries)
+        for warning in present:
+            if warning.former_id != warning.id and entries.pop(warning.former_id, None) is not None:
+                entries[warning.id] = warning.text
+        return AcceptedWarnings(entries)
+
     def change(
         self, present: Sequence[ModelWarning], accept: Collection[str], restore: Collection[str]
     ) -> AcceptedWarnings:

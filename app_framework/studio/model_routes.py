@@ -143,7 +143,8 @@ def add_model_routes(
     async def correct_model(cube: str, corrections: JsonBody[Corrections], manager: Autowired[Manager]) -> Response:
         """Correct the model of opened files, and return it."""
         model = models.find(cube)
-        warnings = await models.find_warnings().find(manager, cube, model) if corrections.changes_warnings else []
+        needs_warnings = corrections.changes_warnings or bool(model.accepted.entries)
+        warnings = await models.find_warnings().find(manager, cube, model) if needs_warnings else []
         # The cube must not change without the application.
         await asyncio.shield(model.correct(corrections, manager, warnings))
         return json_page(model.describe())

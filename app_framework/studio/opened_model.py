@@ -23,7 +23,7 @@ from app_framework.inference.opened.column_types import (
 )
 from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners
 from app_framework.inference.references import RejectedReference
-from app_framework.inference.roles import IN_DOUBT
+from app_framework.inference.roles import DOUBTS
 from app_framework.inference.saved_application import save_application
 from app_framework.inference.structure import change_references, declare_references, restructure
 from app_framework.olap import Cube, CubeQuery, Manager, QueryError
@@ -134,7 +134,7 @@ class OpenedModel:
         doubts: dict[str, dict[str, object]] = {}
         for path, reason in self._model.inferred.cube.reasons.items():
             settings = self._built.fields.get(path)
-            if reason != IN_DOUBT or settings is None or path[-1] in self._model.own:
+            if reason not in DOUBTS or settings is None or path[-1] in self._model.own:
                 continue
             if settings.aggregation in ("sum", "avg"):
                 is_chosen = "aggregation" in self._model.settings.get(self._identify(path), {})
@@ -169,7 +169,7 @@ class OpenedModel:
             CorrectionError: one is impossible, or would break a field that the user has added.
         """
         async with self._changing:
-            accepted = self.accepted
+            accepted = self.accepted.renew_ids(warnings)
             if corrections.changes_warnings:
                 accepted = accepted.change(warnings, corrections.accept_warnings, corrections.restore_warnings)
             if not corrections.changes_cube:

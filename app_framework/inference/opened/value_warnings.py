@@ -35,7 +35,8 @@ def describe_currencies(
                 f"column {mixed.column!r} has several currencies ({join_names(mixed.codes)}), so totals of"
                 f" {', '.join(amounts)} mix them. Group or filter by {mixed.column}"
             )
-            facts = (table, mixed.column, *amounts)
+            # The amounts are nested, so that no present id is also the former id of a warning about more of them.
+            facts = (table, mixed.column, amounts)
             former = (table, mixed.column, *obvious) if obvious else ()
             yield ModelWarning("currencies", text, facts, (table,), columns=(*amounts,), former_facts=former)
 

@@ -8,6 +8,7 @@ import re
 import shlex
 from collections.abc import Callable
 from datetime import date, timedelta
+from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any
 
@@ -273,3 +274,73 @@ def test_new_ids_excuse_no_repeated_rows_and_no_versions(
 ) -> None:
     files = {names[0]: number_rows(column, 1, export(3)), names[1]: number_rows(column, 63, export(3, amount=amount))}
     assert open_folder(write_folder(tmp_path, files)).kinds == kinds
+
+
+def test_a_running_balance_is_in_doubt_and_can_be_switched(opened: Opened, tmp_path: Path) -> None:  # noqa: F811
+    revenues = [100 + 37 * row * row % 91 for row in range(40)]
+    rows = (f"{later}.5,{later - earlier}" for earlier, later in pairwise(revenues))
+    folder = write_folder(tmp_path / "sales", {"sales": ["revenue,revenue_change", *rows]})
+
+    def read_doubts(client: Any) -> Any:
+        return client.get(f"/studio/cubes/{find_cube(client)}/overview?format=json").json().get("doubts", {})
+
+    printed, doubts = read(opened, str(folder), visit=read_doubts)
+    assert doubts["avg_revenue"] == {"aggregation": "avg", "is_chosen": False, "may_switch": True}
+    assert re.search(r"in doubt +Average revenue: not summed, because .* running balance", " ".join(printed.split()))
+
+
+@pytest.mark.parametrize("is_stored_earlier", [False, True])
+def test_an_accepted_warning_returns_when_another_sum_mixes_currencies(
+    opened: Opened,  # noqa: F811
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    is_stored_earlier: bool,
+) -> None:
+    rows = (f"{('EUR', 'JPY')[row % 2]},{row % 7}.5,{row % 9}.25" for row in range(40))
+    folder = write_folder(tmp_path / "sales", {"sales": ["currency,amount,value", *rows]})
+
+    def accept(client: Any) -> None:
+        correct(client, acceptWarnings=[warning["id"] for warning in read_warnings(client)["warnings"]])
+
+    def switch(client: Any) -> list[str]:
+        correct(client, fields=[{"path": ["measures", "avg_value"], "caption": "Worth"}])
+        assert list_warnings(client) == []
+        correct(client, fields=[{"path": ["measures", "avg_value"], "aggregation": "sum"}])
+        return list_warnings(client)
+
+    with monkeypatch.context() as patch:
+        if is_stored_earlier:
+            patch.setattr(ModelWarning, "id", ModelWarning.former_id)
+        read(opened, str(folder), visit=accept)
+    (text,) = read(opened, str(folder), visit=switch)[1]
+    assert "totals of amount, value mix them" in text
+    assert read(opened, str(folder), visit=list_warnings)[1] == [text]
+
+
+def test_the_advice_for_several_columns_can_be_followed_together(opened: Opened, tmp_path: Path) -> None:  # noqa: F811
+    rows = [f"{row}.5,2024-01-{row % 28 + 1:02},{row % 7}.25,pending" for row in range(40)]
+    lines = ["amount,paid,fee,status", *rows, "pending,unpaid,waived,unpaid"]
+    folder = write_folder(tmp_path / "sales", {"sales": lines})
+    settings = re.findall(r"--set '(null-words=[^']*)'", opened(str(folder)))
+    assert len(settings) == 3
+    last = {name: values[-1] for name, values in load_columns(folder, settings).items()}
+    assert last == {"amount": None, "paid": None, "fee": None, "status": "unpaid"}
+
+
+def test_each_long_pause_of_a_partial_file_is_named(tmp_path: Path) -> None:
+    files = CLEAN | {"2024-03": [*export(3, 6), "2024-03-18,a,1.5", "2024-03-31,a,2.5"]}
+    (warning,) = open_folder(write_folder(tmp_path, files)).warnings
+    assert warning.gaps == ((date(2024, 3, 7), date(2024, 3, 17)), (date(2024, 3, 19), date(2024, 3, 30)))
+
+
+@pytest.mark.parametrize(("is_reversed", "form"), [(False, "%Y-%m-%d"), (True, "%Y%m%d")])
+def test_a_balance_is_found_if_days_and_their_rows_have_opposite_orders(
+    tmp_path: Path, is_reversed: bool, form: str
+) -> None:
+    amounts = [37 * row * row % 91 - 40 for row in range(60)]
+    days = (date(2024, 1, 1) + timedelta(row // 2) for row in range(60))
+    entries = sorted(zip(days, amounts, accumulate(amounts), strict=True), key=lambda entry: entry[0], reverse=True)
+    rows = [f"{day:{form}},{amount}.0,{total}.5" for day, amount, total in entries]
+    lines = ["date,amount,total", *(rows[::-1] if is_reversed else rows)]
+    measures = open_folder(write_folder(tmp_path, {"bank": lines})).application.cube.measures
+    assert {body["sum"] for body in measures.values() if "sum" in body} == {"amount"}
