@@ -68,6 +68,8 @@ def _format_time(value: date | time, text: str) -> str:
 class NumberFormat:
     """A number format: ``0`` is a required digit, ``#`` an optional one, ``,`` groups thousands.
 
+    Text in double quotes may contain these signs, and is written without the quotes.
+
     Args:
         before, after: the text before and after the number.
         percent: whether the number is multiplied by 100.
@@ -98,8 +100,8 @@ class NumberFormat:
             raise FormatError(f"{text!r} is not a valid number format; use one such as `#,##0.00` or `0.0%`")
         fraction = found["fraction"] or ""
         return cls(
-            found["before"],
-            found["after"],
+            _QUOTED.sub(r"\1", found["before"]),
+            _QUOTED.sub(r"\1", found["after"]),
             "," in found["whole"],
             "%" in found["before"] + found["after"],
             found["whole"].count("0"),
@@ -129,7 +131,9 @@ class NumberFormat:
         return f"{whole}.{fraction}" if fraction else whole or "0"
 
 
+_QUOTED = re.compile(r'"([^"%]*)"')
+_TEXT = r'(?:"[^"%]*"|[^#0.,;"])*|[^#0.,;]*'  # a quote without a partner is a sign, as of inches
 _PATTERN = re.compile(
-    r"(?P<before>[^#0.,;]*)(?=[#0,]*\.?[#0])(?P<whole>[#,]*[0,]*)(?:\.(?P<fraction>0*#*))?(?P<after>[^#0.,;]*)"
+    rf"(?P<before>{_TEXT})(?=[#0,]*\.?[#0])(?P<whole>[#,]*[0,]*)(?:\.(?P<fraction>0*#*))?(?P<after>{_TEXT})"
 )
 _THOUSANDS = re.compile(r"(?<=\d)(?=(?:\d{3})+\Z)")

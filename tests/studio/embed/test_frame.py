@@ -126,6 +126,14 @@ def test_a_note_of_several_cards_appears_once(page, site, node):
     assert "Incomplete" not in frame.locator("body").inner_text()
 
 
+def test_today_is_not_incomplete_until_itself_in_all_time(page, site, node):
+    add_order(node, "alp", 0)
+    frame = show(page, site)
+    frame.get_by_label("Period", exact=True).select_option(label="All time")
+    expect(frame.get_by_role("article", name="By day")).to_contain_text("Today is not over")
+    expect(frame.locator("body")).not_to_contain_text("(until")
+
+
 def test_filters_and_the_period_work_on_a_phone(page, site):
     page.set_viewport_size({"width": 375, "height": 700})
     frame = show(page, site)

@@ -195,8 +195,28 @@ def test_the_page_sets_filters_and_looks_and_an_invalid_option_changes_nothing(p
         page.evaluate("(scheme) => ((document.documentElement.style.colorScheme = scheme), shown.update())", scheme)
         expect(frame.locator(".tile").first).to_have_css("background-color", color)
     expect(read_number(settle(frame))).to_have_text(f"{find_total(*PRODUCTS['alp']):,}")  # the viewer's choice stays
+
+
+def test_a_rejected_call_leaves_the_element_as_it_was(page):
+    page.evaluate("board.innerHTML = '<p>Soon</p>'")
     with pytest.raises(Exception, match="`where`"):
         page.evaluate(EMBED, {"where": {"prodcut": "Wax"}})
+    assert page.evaluate("board.innerHTML") == "<p>Soon</p>"
+
+    show(page, period={"range": None})
+    with pytest.raises(Exception, match="`formats`"):
+        page.evaluate(EMBED, {"formats": {"revenu": "0"}})
+    expect(read_number(page.frame_locator("iframe"))).to_have_text(f"{find_total(*PRODUCTS['alp']):,}")
+    page.evaluate("Promise.allSettled([cubes.embed(board, { dashboard: 'Sales', where: { x: 1 } }), shown.close()])")
+    assert page.evaluate("board.innerHTML") == ""
+
+
+def test_a_format_is_followed_or_refused(page):
+    frame = show(page, formats={"revenue": '"Fr. "#,##0.00 "p.a."'}, period={"range": None})
+    expect(read_number(frame)).to_have_text(f"Fr. {find_total(*PRODUCTS['alp']):,}.00 p.a.")
+    expect(frame.locator(".ytick").last).to_have_text(re.compile(r"^Fr\. \d+ p\.a\.$"))
+    for pattern in ["#,##0, k€", "0,00 €", '0"%"', '0 "EUR', "#,##0_)", "[Red]0", r"0\k", "0 kr."]:
+        assert (page.evaluate(UPDATE, {"formats": {"revenue": pattern}}) or [])[:2] == ["TypeError", "formats"], pattern
 
 
 def test_a_web_font_of_the_page_reaches_the_frame(page):
@@ -249,12 +269,22 @@ def test_cards_are_saved_with_their_captions(page):
     assert lines[:2] == [["Produkt", "Umsatz"], total]
     assert ["'=1+1", str(find_total("=1+1"))] in lines
     assert read_csv("Revenue")[:2] == [["Zeitraum", "Umsatz"], total]
+    latest = frame.get_by_test_id("latest").first.text_content().replace(".", "")
+    assert [name.replace(".", "") in latest and number in latest for name, number in read_csv("Revenue")[2:]] == [
+        True
+    ] * 2
     for title in ("Produkte", "Revenue"):
         download = save(title, "Excel")
         with zipfile.ZipFile(download.path()) as workbook:
             content = b"".join(map(workbook.read, workbook.namelist())).decode()
         assert download.suggested_filename == f"{title}.xlsx"
         assert all(text in content for text in ("Umsatz", f"<v>{total[1]}</v>", 'name="Hinweise"'))
+
+    assert page.evaluate(UPDATE, {"period": "last 7 days"}) is None
+    days = settle(frame).get_by_test_id("dates").text_content().split(" ggü. ")
+    texts = [frame.get_by_test_id(name).first.text_content() for name in ("number", "change")]
+    numbers = [text.split()[-1].replace(".", "") for text in texts]
+    assert read_csv("Revenue")[1:] == [[days[0], numbers[0]], [days[1], numbers[1]]]
 
 
 def test_a_loading_card_says_so_and_a_short_table_is_short(page):

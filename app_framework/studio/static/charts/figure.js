@@ -1,5 +1,5 @@
 // Turns series into a figure of plotly.js. client/charts.py follows the same rules for notebooks.
-import { writerOf } from "../pivot/model/format.js";
+import { numberFormat, writerOf } from "../pivot/model/format.js";
 import { shortenAll } from "../pivot/model/labels.js";
 import { GAIN, LOSS, NEUTRAL, colorAt, withAlpha } from "./colors.js";
 import { escapeText } from "./library.js";
@@ -30,7 +30,7 @@ const baseLayout = (width, height) => ({
 
 const isEarlier = ({ field, base }) => field !== base;
 const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Math.abs(value)), 0);
-const unitOf = ({ format }) => (format ?? "").replace(/[#0.,]+/, "#").replace(/^#$/, "");
+const unitOf = ({ format }) => ["before", "after"].map((side) => numberFormat(format ?? "")?.[side] ?? "");
 const titleOf = (text) => ({ text: escapeText(text), standoff: 8, font: { size: 12 } });
 
 // The letters of plotly.js for thousands and billions are English.
@@ -41,7 +41,7 @@ const selectionsOf = ({ names, membersOf }, series) => names.map((_, at) => JSON
 const withSelections = (chart, series) => (chart.membersOf ? { customdata: selectionsOf(chart, series) } : {});
 
 const valueAxis = (field, values = []) => {
-  const [before, after = ""] = unitOf(field).split("#").map(escapeText);
+  const [before, after] = unitOf(field).map(escapeText);
   const unit = (before + after).includes("%") ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
   return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true, ...plainTicks() };
 };
@@ -79,7 +79,7 @@ const pointAxis = ({ names, dates, numbers }, width) => {
 const splitIntoPanels = (kind, { series, levels }) => {
   const panels = [];
   for (const each of series) {
-    const isAlike = (other) => unitOf(other.field) === unitOf(each.field) && Math.max(largest(other), largest(each)) <= SCALE_RATIO_MAX * Math.min(largest(other), largest(each));
+    const isAlike = (other) => unitOf(other.field).join() === unitOf(each.field).join() && Math.max(largest(other), largest(each)) <= SCALE_RATIO_MAX * Math.min(largest(other), largest(each));
     const panel = panels.find((found) => found.some(({ base }) => base.name === each.base.name) || (!levels.length && kind !== "histogram" && !isEarlier(each) && found.filter((other) => !isEarlier(other)).every(isAlike)));
     if (panel) panel.push(each);
     else panels.push([each]);

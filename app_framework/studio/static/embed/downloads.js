@@ -1,19 +1,23 @@
 // Saves the numbers of an embedded card as CSV or as a workbook, with the captions that it shows.
 import { openMenu } from "../pivot/dom.js";
+import { writeDays } from "../pivot/model/format.js";
 import { say } from "../pivot/model/language.js";
-import { COMPARISONS } from "../pivot/period/period.js";
 import { textCell } from "../pivot/table/clipboard.js";
 import { cellsOf, requestWorkbook, sheetOf, toCsv } from "../pivot/table/export.js";
 
-// A key figure is its total and the points of its trend, each beside the earlier number if the card shows one.
-const sheetOfFigure = ({ field, total, change, compare, periods, values, earlierValues }) => {
-  const isCompared = Boolean(change) && !change.reason;
-  const keep = (line) => line.slice(0, isCompared ? 3 : 2);
-  const points = periods.map(({ day }, at) => ({ values: keep([day, values[at], earlierValues?.[at] ?? null]) }));
+// A key figure has the numbers that its card prints, each with its days. The points of its trend would not add up to them:
+// a week is compared with a week, but a quarter with a quarter.
+const sheetOfFigure = ({ field, total, change, latest, days, earlierDays }) => {
+  const isCompared = (pair) => pair && !pair.reason && pair.now !== null && pair.before !== null;
+  const others = [
+    isCompared(change) && [writeDays(earlierDays), change.before],
+    latest && latest.now !== null && [latest.name, latest.now],
+    isCompared(latest) && [latest.earlierName, latest.before],
+  ];
   return {
-    fields: keep([{ role: "level", type: "date" }, field, field]),
-    heads: [keep([say("Period"), field.caption, isCompared && `${field.caption}, ${say(COMPARISONS[compare])}`])],
-    rows: [{ isTotal: true, values: keep([say("Total"), total, change?.before]) }, ...points],
+    fields: [{ role: "level", type: "string" }, field],
+    heads: [[say("Period"), field.caption]],
+    rows: [{ isTotal: true, values: [days ? writeDays(days) : say("Total"), total] }, ...others.filter(Boolean).map((values) => ({ values }))],
   };
 };
 

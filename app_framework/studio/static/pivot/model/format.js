@@ -4,7 +4,8 @@ import { cacheByLocale, isEmbedded, locale, say } from "./language.js";
 
 export const NOT_AVAILABLE = "N/A";
 
-const NUMBER = /^([^#0.,;]*)(?=[#0,]*\.?[#0])([#,]*[0,]*)(?:\.(0*#*))?([^#0.,;]*)$/;
+export const QUOTED = /"([^"%]*)"/g;
+const NUMBER = /^((?:"[^"%]*"|[^#0.,;"])*|[^#0.,;]*)(?=[#0,]*\.?[#0])([#,]*[0,]*)(?:\.(0*#*))?((?:"[^"%]*"|[^#0.,;"])*|[^#0.,;]*)$/;
 const INTEGER = /^u?(big|huge|small|tiny)?int/;
 const grouping = cacheByLocale(() => new Intl.NumberFormat(locale, { useGrouping: true }));
 export const findSigns = cacheByLocale(() => ({ group: ",", ...Object.fromEntries(grouping().formatToParts(12_345.5).map(({ type, value }) => [type, value])) }));
@@ -41,7 +42,7 @@ const write = (value, { before, after, grouped, percent, whole, least, most }) =
 export const numberFormat = (pattern) => {
   const found = NUMBER.exec(pattern);
   if (!found) return null;
-  const [, before, digits, fraction = "", after] = found;
+  const [, before, digits, fraction = "", after] = found.map((part) => part?.replace(QUOTED, "$1"));
   const least = fraction.replaceAll("#", "").length;
   const percent = (before + after).includes("%");
   return { before, after, grouped: digits.includes(","), percent, whole: digits.replace(/[^0]/g, "").length, least, most: fraction.length };
