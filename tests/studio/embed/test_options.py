@@ -108,6 +108,8 @@ def test_a_made_up_language_leaves_no_word_but_members(page):
         read()
         for kind in kinds:
             click("radio", kind)
+            if kind == "Relative dates":
+                expect(frame.get_by_role("dialog")).to_contain_text("«Now:")  # the node finds the days
             read()
         click("button", "Cancel")
     choose_period("custom")
