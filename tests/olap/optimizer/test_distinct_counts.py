@@ -196,10 +196,10 @@ def test_a_commit_between_the_statements_of_a_list_loses_no_cell(
     changes = [Insert("sales", [{"id": n, "item": "hit", "buyer": n} for n in range(300)])]
     read = Cursor.rows
 
-    def commit_first(cursor: Cursor, sql: str, *more: Any) -> Any:
+    def commit_first(cursor: Cursor, sql: str, *more: Any, **limits: Any) -> Any:
         if "count(DISTINCT" in sql and changes:
             shop.commit([changes.pop()])
-        return read(cursor, sql, *more)
+        return read(cursor, sql, *more, **limits)
 
     monkeypatch.setattr(Cursor, "rows", commit_first)
     result = cube.query_sync(query)

@@ -120,10 +120,10 @@ def test_a_commit_between_the_statements_of_a_query_loses_no_member(
     cube, before, read = Cube.of(SALES, database, rewrites=CODES), database.version, Cursor.rows
     changes = [[sell(0, "phone")]]
 
-    def commit_first(cursor: Cursor, sql: str, *more: Any) -> Any:
+    def commit_first(cursor: Cursor, sql: str, *more: Any, **limits: Any) -> Any:
         if statement in sql and changes:
             database.commit(changes.pop())
-        return read(cursor, sql, *more)
+        return read(cursor, sql, *more, **limits)
 
     monkeypatch.setattr(Cursor, "rows", commit_first)
     answer = cube.query_sync(CubeQuery(["lines"], ["channel"]))
@@ -179,7 +179,11 @@ def test_users_under_different_rules_see_only_their_members(
     cube = Cube.of(SALES, database, rewrites=CODES)
     database.commit([open_shop(1, "Linz"), sell(10, "secret", shop=1)])
     statements, read = list[str](), Cursor.rows
-    monkeypatch.setattr(Cursor, "rows", lambda cursor, sql, *more: statements.append(sql) or read(cursor, sql, *more))
+    monkeypatch.setattr(
+        Cursor,
+        "rows",
+        lambda cursor, sql, *more, **limits: statements.append(sql) or read(cursor, sql, *more, **limits),
+    )
     for rule in ({"city": "Graz"}, {"city": "Linz"}, {"channel": "store"}):
         assert check(cube, rule=rule) == ""  # the plan is hidden, and so is the list of texts
     assert any("TRY_CAST" in sql for sql in statements)
