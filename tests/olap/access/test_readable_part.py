@@ -205,3 +205,14 @@ def test_levels_and_definitions_over_hidden_names_are_unknown() -> None:
         for query in wrong:
             with pytest.raises(QueryError, match=r"has no level .* It has shop\."):
                 readable.query_sync(CubeQuery.parse(query))
+
+
+def test_a_condition_on_a_decimal_measure_works_under_a_rule() -> None:
+    table = Table("orders", columns={"shop": "integer", "price": "decimal(9,2)"})
+    measures = {"revenue": {"sum": "price"}}
+    definition = CubeDefinition.of("orders", base="orders", dimensions={"Shop": ["shop"]}, measures=measures)
+    with Database.open(tables=[table]) as opened:
+        opened.commit([Insert("orders", [{"shop": 1, "price": 5}, {"shop": 2, "price": 7}])])
+        cube = ReadableCube(Cube.of(definition, opened), ReadablePart(({"shop": 1},)))
+        query = CubeQuery.parse({"measures": ["revenue"], "levels": ["shop"], "having": {"revenue": {"from": 1}}})
+        assert cube.query_sync(query).rows == [(1, 5)]
