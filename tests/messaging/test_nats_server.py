@@ -100,6 +100,11 @@ def test_it_comes_back_on_the_port_it_had(tmp_path: Path) -> None:
     asyncio.run(story())
 
 
+def test_servers_that_start_together_get_different_ports(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("secrets.randbelow", lambda _: 0)
+    assert len({free_port() for _ in range(10)}) == 10
+
+
 def test_an_unexpected_end_is_reported_on_any_thread(tmp_path: Path) -> None:
     async def story() -> None:
         server = server_in(tmp_path)
