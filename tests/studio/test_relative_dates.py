@@ -36,10 +36,13 @@ def test_a_view_keeps_its_period_in_words_and_moves_on_at_midnight(tmp_path: Pat
         save(pivot, "Today")
 
         page.goto("about:blank")  # so that the next WebSocket cannot be a late one of this page
+        frames = []  # the page follows the day from its start, so the first frame may come at any time
+        page.on("websocket", lambda socket: socket.on("framereceived", lambda frame: frames.append(frame)))
         with page.expect_websocket() as opened:
             pivot.open(rows=["city"], values=["lines"])
-        with opened.value.expect_event("framereceived", lambda frame: "periods" in str(frame)):
-            choose(page, "Views", "Today")
+        choose(page, "Views", "Today")
+        while not any("periods" in frame for frame in frames):
+            opened.value.wait_for_event("framereceived")
         expect(pivot.place("Filters")).to_contain_text("day: today")
         clock.moment = datetime(2025, 2, 2, tzinfo=UTC)
         pivot.shows(("Total", "1"), ("cup", "1"))
