@@ -3,7 +3,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata: {name: store}
 spec:
-  jobLabel: app       # the job is called `store`, as in the alerts, and not NAMESPACE/store
+  jobLabel: app       # the job is called `store`, and not NAMESPACE/store
   selector: {matchLabels: {app: store}}
   podMetricsEndpoints:
     - port: http

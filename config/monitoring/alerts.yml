@@ -1,15 +1,18 @@
-# Alert rules for Prometheus. `job` is the job that scrapes /actuator/prometheus of every node.
+# Alert rules for Prometheus, which scrapes /actuator/prometheus of every node. The job may have any name:
+# it is recognised by `event_loop_lag_seconds`, which every node reports.
 groups:
   - name: app-framework
     rules:
       - alert: NodeDown
-        expr: up{job="store"} == 0
+        expr: up == 0 and on (job) last_over_time(event_loop_lag_seconds[1d])
         for: 1m
         annotations: {summary: "{{ $labels.instance }} does not respond"}
       - alert: NoNodeScraped
-        expr: absent(up{job="store"})
+        expr: >-
+          (group by (job) (last_over_time(event_loop_lag_seconds[1d])) unless on (job) up)
+          or absent_over_time(event_loop_lag_seconds[1d])
         for: 5m
-        annotations: {summary: "the job {{ $labels.job }} has no targets: all nodes are gone, or it has another name"}
+        annotations: {summary: "all nodes{{ with $labels.job }} of the job {{ . }}{{ end }} are gone, or are not scraped"}
       - alert: NoMajority
         expr: cluster_has_leader == 0
         for: 1m

@@ -9,15 +9,14 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.acceptance.deployment.control_plane import FILES
 from tests.acceptance.deployment.programs import ROOT, find_program, run_program
 
 pytestmark = pytest.mark.acceptance
 ALERTS = ROOT / "config" / "monitoring" / "alerts.yml"
 MINUTES = 1600
 TROUBLES: dict[str, dict[str, str]] = {
-    "NodeDown": {"up": "0"},
-    "NoNodeScraped": {"up": "_"},
+    "NodeDown": {"up": f"1x{MINUTES - 60} 0", "event_loop_lag_seconds": f"0x{MINUTES - 60} _"},
+    "NoNodeScraped": {"up": f"1x{MINUTES - 60} _", "event_loop_lag_seconds": f"0x{MINUTES - 60} _"},
     "NoMajority": {"cluster_has_leader": "0"},
     "NoSpareNode": {"cluster_tolerates": "0", "cluster_nodes": "3"},
     "LeaderChangesOften": {"cluster_elections_total": "0+1"},
@@ -45,10 +44,11 @@ TROUBLES: dict[str, dict[str, str]] = {
 OWN_LABELS = {"http_server_requests_seconds_count": ',outcome="SERVER_ERROR"', "health_status": ',status="DOWN"'}
 
 
-def test_each_alert_fires_for_its_failure_with_the_labels_of_the_pod_monitor(tmp_path: Path) -> None:
+def test_each_alert_fires_for_its_failure_in_a_job_of_any_name(tmp_path: Path) -> None:
     rules = [rule["alert"] for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]]
     assert rules == list(TROUBLES)
     tests = [expect_alerts({}, []), *(expect_alerts(series, [alert]) for alert, series in TROUBLES.items())]
+    tests.append(expect_alerts({"event_loop_lag_seconds": "_"}, ["NoNodeScraped"]))  # no node was ever scraped
     suite = {"rule_files": [str(ALERTS)], "evaluation_interval": "20m", "tests": tests}
     (tmp_path / "tests.yml").write_text(yaml.safe_dump(suite))
     run_program(find_program("prometheus", "promtool"), "test", "rules", tmp_path / "tests.yml")
@@ -63,22 +63,15 @@ def test_the_queries_of_the_dashboard_are_valid(tmp_path: Path) -> None:
 
 def expect_alerts(series: dict[str, str], alerts: list[str]) -> dict[str, Any]:
     """Return a test for promtool: with these series of a pod, exactly these alerts fire in the end."""
-    target = f'job="{name_job("shop")}",namespace="shop",pod="store-0",instance="10.1.2.3:8080"'
+    target = 'job="shop/orders",namespace="shop",pod="store-0",instance="10.1.2.3:8080"'
     inputs = [
         {"series": f"{name}{{{target}{OWN_LABELS.get(name, '')}}}", "values": f"{values}x{MINUTES}"}
-        for name, values in ({"up": "1"} | series).items()
+        for name, values in ({"up": "1", "event_loop_lag_seconds": "0"} | series).items()
     ]
+    inputs.append({"series": 'up{job="printer",instance="10.1.2.4:9100"}', "values": f"0x{MINUTES}"})  # not a node
     firing = {
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
         "eval_time": f"{MINUTES}m",
         "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts],
     }
     return {"name": ", ".join(alerts), "interval": "1m", "input_series": inputs, "promql_expr_test": [firing]}
-
-
-def name_job(namespace: str) -> str:
-    """Return the job of the pods by the rule of the Prometheus Operator, which does not run here."""
-    monitor = yaml.safe_load((FILES / "pod-monitor.yaml").read_text())
-    *_, stateful_set = yaml.safe_load_all((FILES / "store.yaml").read_text())
-    labels: dict[str, str] = stateful_set["spec"]["template"]["metadata"]["labels"]
-    return labels.get(monitor["spec"].get("jobLabel"), f"{namespace}/{monitor['metadata']['name']}")
