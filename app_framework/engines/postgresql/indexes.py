@@ -48,16 +48,32 @@ def keep_indexes(condition: exp.Expr) -> exp.Expr:
     return exp.Var(this=" AND ".join([implied, *others, unestimated]))
 
 
-def _imply(condition: exp.Expr) -> str:
-    """Return SQL that is true wherever a condition is, "" if no index could use one."""
+def _imply(condition: exp.Expr, *, is_guarded: bool = False) -> str:
+    """Return SQL that is true wherever a condition is, "" if no index could use one.
+
+    Args:
+        condition: a translated condition on rows.
+        is_guarded: whether only readable rows reach it. The SQL tests all rows, so no value may make it fail.
+    """
     parts = [*_split(condition, exp.And)]
     found = [sql for calendar in _read_calendars(parts) for sql in calendar.write_ranges()]
     for part in parts:
         if isinstance(part, exp.Or):
-            alternatives = [*map(_imply, _split(part, exp.Or))]
+            alternatives = [_imply(each, is_guarded=is_guarded) for each in _split(part, exp.Or)]
             found.append(f"({' OR '.join(alternatives)})" if all(alternatives) else "")
-        found += [_test_stored(test) for test in _read_tests(part) if STORED in test.subject.meta]
+        if (guarded := _read_guarded(part)) is not None:
+            found.append(_imply(guarded, is_guarded=True))
+        tests = (test for test in _read_tests(part) if STORED in test.subject.meta)
+        found += [_test_stored(test) for test in tests if not is_guarded or all(map(_is_constant, test.values))]
     return f"({' AND '.join(filter(None, found))})" if any(found) else ""
+
+
+def _read_guarded(part: exp.Expr) -> exp.Expr | None:
+    """Return the filter in ``CASE WHEN rule THEN filter END``."""
+    if not isinstance(part, exp.Case) or part.this or part.args.get("default") or len(part.args["ifs"]) != 1:
+        return None
+    guarded: exp.Expr = part.args["ifs"][0].args["true"]
+    return guarded
 
 
 def _split(condition: exp.Expr, operator: type[exp.Expr]) -> Iterator[exp.Expr]:

@@ -27,13 +27,13 @@ pytestmark = pytest.mark.slow
 ROWS = 40_000
 TENANTS: dict[str, tuple[str, Callable[[int], object]]] = {
     "number": ("CAST({} AS int)", int),
+    "decimal": ("CAST({} AS numeric(9))", int),
     "name": ("'t' || {}", "t{}".format),
     "uuid": ("CAST(lpad(CAST({} AS text), 32, '0') AS uuid)", "00000000-0000-0000-0000-{:012}".format),
     "label": ("CAST('t' || {} AS tenant)", "t{}".format),
     "code": ("CAST('t' || {} AS char(8))", "t{}".format),
     "caseless": ("CAST('t' || {} AS citext)", "t{}".format),
     "bytes": ("""CAST('t' || {} AS varchar(9)) COLLATE "C" """, "t{}".format),
-    "decimal": ("CAST({} AS numeric(9))", int),
 }
 """The SQL of each column of tenants, and the member for a number."""
 TIMES = ("day", "local", "zoned")
@@ -107,7 +107,7 @@ def count_rows(cube: Any, **request: Any) -> int:
         return int(rows.count)
 
 
-@pytest.mark.parametrize("column", sample(4, [*TENANTS]))
+@pytest.mark.parametrize("column", sample(5, [*TENANTS]))
 def test_tenants_are_looked_up(node: ApplicationContext, scans: Plans, column: str) -> None:
     cube: Any = node[Manager].cube("c")
     member = TENANTS[column][1]
