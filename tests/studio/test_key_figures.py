@@ -35,6 +35,7 @@ schemas:
           sold: {filter: amount, where: {scenario: actual}}
           orders: {count: "case when scenario = 'actual' then 1 end"}
           late: {avg: late, format: "0.0%", better: lower}
+          late_pct: {avg: 100 * late, caption: "Late, %", format: "0.0"}
 """
 YEAR = {"range": "2024-01-01 to 2024-12-31", "compare": "year"}
 
@@ -123,11 +124,15 @@ def test_the_overview_compares_each_figure_until_its_own_end(tmp_path: Path, pag
         expect(tile(page, "sold").get_by_test_id("change")).to_have_text("+50.9% vs. 1,610 Data ends on Jun 10, 2024")
         expect(tile(page, "sold").locator(".up.better")).to_be_visible()
         expect(tile(page, "late").locator(".up.worse")).to_have_text("+25.0 pp")
+        open_overview(page, url, measures=["late_pct"], period=period)
+        expect(tile(page, "Late, %").locator(".up")).to_have_text("+25.0 pp")
         open_overview(page, url, measures=["sold", "amount"])
         expect(page.get_by_test_id("dates")).to_contain_text("Dec 31, 2024")
         expect(tile(page, "sold").get_by_test_id("change")).to_have_text("Overall Data ends on Jun 10, 2024")
         pivot = Pivot(page, url, "sales").open(rows=["item"], values=["late"], period=period)
         expect(pivot.table.locator("td.rise.worse").first).to_have_text("25.0 pp")
+        pivot.open(rows=["item"], values=["late_pct"], period=period)
+        expect(pivot.table.locator("td.rise:not(.worse)").first).to_have_text("25.0 pp")
         page.goto("about:blank")
 
 

@@ -1,6 +1,6 @@
 // Shows a key figure: its number, its change, and its trend.
 import { el } from "../pivot/dom.js";
-import { subtract, writerOf } from "../pivot/model/format.js";
+import { findPointsPerUnit, subtract, writerOf } from "../pivot/model/format.js";
 import { drawTrend } from "./trend.js";
 import { cacheByLocale, locale, say } from "../pivot/model/language.js";
 
@@ -26,7 +26,8 @@ const describeChange = ({ now, before, name, earlierName, reason, note }, field)
   const difference = subtract(now, before);
   // Sums of floats differ in their last digits.
   const sign = write(now) === write(before) && Math.abs(difference) < Math.abs(before) * 1e-12 ? 0 : Math.sign(difference);
-  const text = field.format?.includes("%") ? `${POINTS().format(difference * 100)} ${say("pp")}` : writeChange(difference, before, write);
+  const points = findPointsPerUnit(field);
+  const text = points ? `${POINTS().format(difference * points)} ${say("pp")}` : writeChange(difference, before, write);
   const chip = el("strong", { class: `${["down", "flat", "up"][sign + 1]} ${["worse", "", "better"][(field.better === "lower" ? -sign : sign) + 1]}`.trim() }, sign ? text : say("No change"));
   const compared = name ? el("span", {}, say("vs. {value} ({period})", { value: write(before), period: earlierName })) : el("span", { title: say(`In ${earlierName}`) }, say("vs. {value}", { value: write(before) }));
   return [chip, " ", compared, ...(note ? [" ", el("span", { class: "caveat" }, note)] : [])];

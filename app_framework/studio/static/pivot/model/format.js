@@ -135,6 +135,12 @@ export const writeDay = (day) => (isEmbedded ? writeDays({ from: day, to: day })
 
 // ---- fields ----
 
+// Returns the percentage points in 1 of a measure, or 0 if it is no percentage. "Cancelled, %" is one that is already multiplied.
+export const findPointsPerUnit = ({ format, caption = "", derived = "" }) => {
+  if (format?.includes("%")) return 100;
+  return /(, ?|\(|\bin )%/.test(caption.slice(0, caption.length - derived.length)) ? 1 : 0;
+};
+
 // Returns the function that writes the values of a field of the cube. A measure without a value is empty.
 export const writerOf = (field) => {
   const { type, format, role, part, span, ranges } = field;
@@ -148,7 +154,7 @@ export const writerOf = (field) => {
   if (!isNumeric(type)) return over(plain);
   const options = format ? numberFormat(format) : null;
   // The difference of two percentages is in points.
-  if (options?.percent && field.isDifference) Object.assign(options, { before: options.before.replace("%", ""), after: `${options.after.replace(/ ?%/, "")} ${say("pp")}` });
+  if (options && field.isDifference && findPointsPerUnit(field)) Object.assign(options, { before: options.before.replace("%", ""), after: `${options.after.replace(/ ?%/, "")} ${say("pp")}` });
   if (options) return over((value) => (isNumber(value) ? write(value, options) : plain(value)));
   if (isMember) return over(plain);
   if (/^(double|float)/.test(type)) return over((value) => (isNumber(value) ? writeDouble(value) : plain(value)));
