@@ -14,6 +14,7 @@ documents:
 tables:
   gates: {copies: 2}                    # events by gate, such as JFK-B22: every node counts them with an atomic `add`
 database:
+  ready-after-first-copy: false         # the flights need not wait for the notes and the gates
   tables:
     flights: {source: {where: "origin = '${AIRPORT}'"}}
     notes:                              # follows the documents of the collection Notes, each node those of its airport
@@ -40,6 +41,8 @@ schemas:
         dimensions: {Gate: [key]}
         measures: {events: {sum: value, caption: Events}, gates: {count: "*", caption: Gates}}
 distribution:
+  join-timeout: 30s                     # on a busy machine, a node that starts is silent for longer than the defaults allow
+  limits: {suspect: 10s}
   data-cubes:
     flights: {application: ops}
     notes: {application: notes}

@@ -77,6 +77,7 @@ class TableNodes:
         self.starting: set[str] = set()
         """The nodes whose application is starting."""
         self._are_all_announced = False
+        self._missing_level = logging.INFO
         self._is_starting = is_starting
         self._lacking = lacking
         self.beacon = Beacon[ReplicaId](messenger, BEACON_S, SILENCE_S)
@@ -186,9 +187,11 @@ class TableNodes:
             return
         missing = tuple(sorted(node for node in {*active} - {self.name} if not self.was_announced((node, ""))))
         self._are_all_announced = not missing and not self.starting_s
-        if missing != self.missing:
-            self.missing = missing
-            _logger.warning("%s", self.waiting_reason or "keyed tables: this node no longer waits for others")
+        # While this node starts, the others probably do, too.
+        level = logging.WARNING if missing and not self._is_starting() else logging.INFO
+        if (missing, level) != (self.missing, self._missing_level):
+            self.missing, self._missing_level = missing, level
+            _logger.log(level, "%s", self.waiting_reason or "keyed tables: this node no longer waits for others")
 
     @property
     def waiting_reason(self) -> str:

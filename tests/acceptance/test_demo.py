@@ -33,6 +33,7 @@ def test_the_demo_answers_over_three_nodes_and_names_the_one_that_is_killed(tmp_
         assert [*nodes] == ["ewr", "jfk", "lga"]
         assert re.findall(r"(\w+) is ready", demo.printed) == [*nodes]
         assert " INFO " not in demo.log()
+        assert " WARN " not in demo.log()
         assert httpx.get(re.findall(r"Studio +(\S+)", demo.printed)[0]).status_code == httpx.codes.OK
 
         def flights(url: str) -> httpx.Response:
