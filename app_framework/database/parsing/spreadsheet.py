@@ -170,11 +170,26 @@ def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:
     return f', or leave the cell out with `range: "{rest}"`'
 
 
-def table_sheets(path: Path, copy: Path, file: str) -> list[str]:
-    """Return the sheets that have a table. `copy` is a new file for an archive that has to be packed again."""
+def table_sheets(path: Path, copy: Path, file: str, *, with_empty: bool = False) -> list[str]:
+    """Return the sheets that have a table.
+
+    Args:
+        path: the workbook.
+        copy: a new file for an archive that has to be packed again.
+        file: its name in errors.
+        with_empty: whether a sheet counts that has only the header of another sheet's table.
+    """
     with _opened(path, copy, file) as book:
-        names = _names(book)  # a single sheet need not be read
-        return names if len(names) == 1 else [sheet.name for sheet in _find_table_sheets(book)]
+        names = _names(book)
+        if len(names) == 1:  # a single sheet need not be read
+            return names
+        tables = {sheet.name: _read_wide_rows(sheet)[:1] for sheet in _find_table_sheets(book)}
+        headers = [header for header in tables.values() if header and with_empty]
+        return [
+            name
+            for name in names
+            if name in tables or (headers and _read_wide_rows(book.get_sheet_by_name(name)) in headers)
+        ]
 
 
 def sheet_names(path: Path) -> list[str]:
@@ -239,12 +254,14 @@ def _names(book: CalamineWorkbook) -> list[str]:
 def _find_table_sheets(book: CalamineWorkbook) -> list[CalamineSheet]:
     """Return the sheets with a table: two rows with several values. Without such a sheet, all with a value."""
     filled = [sheet for name in _names(book) if (sheet := book.get_sheet_by_name(name)).start is not None]
-    return [sheet for sheet in filled if _has_table(sheet)] or filled
+    return [sheet for sheet in filled if len(_read_wide_rows(sheet)) > 1] or filled
 
 
-def _has_table(sheet: CalamineSheet) -> bool:
-    wide = (row for row in sheet.iter_rows() if sum(cell != "" for cell in row) > 1)
-    return len([*islice(wide, 2)]) > 1
+def _read_wide_rows(sheet: CalamineSheet) -> list[list[Cell]]:
+    """Return the values of the first two rows that have several."""
+    rows = sheet.iter_rows() if sheet.start is not None else ()
+    values: Iterator[list[Cell]] = ([cell for cell in row if cell != ""] for row in rows)
+    return [*islice((row for row in values if len(row) > 1), 2)]
 
 
 def _rows(sheet: CalamineSheet, merges: Sequence[Area], columns: range, rows: range, file: str) -> Iterator[list[Cell]]:

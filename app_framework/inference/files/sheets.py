@@ -24,7 +24,7 @@ def split_workbooks(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
     named = settings.sheet.split(SHEET_SEPARATOR)
     sheets = []
     for file in files:
-        heads = read_sheet_heads(file.name, settings)
+        heads = read_sheet_heads(file.name, settings, with_empty=True)
         parts = [
             replace(file, name=f"{file.name}#{sheet}", head=head, sheets=(), renames=())
             for sheet, head in heads.items()

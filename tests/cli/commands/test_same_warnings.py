@@ -51,6 +51,7 @@ FOLDERS: dict[str, tuple[Files, list[str]]] = {
         | {"2024-04": export(4, 6), "2024-05": export(5, amount="")},
         ["Totals lack February 2024, 2024-04-07 to 2024-04-30, May 2024"],
     ),
+    "empty": (CLEAN | {"2024-07": [HEADER]}, ["1 file is empty"]),
     "versions": (
         {"plan_v1": export(1), "plan_v2": export(1, amount="{}.75")},
         ["2 files are added up, although they may cover the same data"],
