@@ -37,9 +37,11 @@ class ReservePool(QueuePool):
 
     __module__ = QueuePool.__module__  # the name of its logger, which is as quiet as SQLAlchemy's others
 
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
-        self._admission = Admission(self.size(), self._max_overflow)
+    def __init__(self, creator: Any, *, max_overflow: int, **options: Any) -> None:
+        super().__init__(creator, max_overflow=max_overflow, **options)
+        self._admission = Admission(self.size(), max_overflow)
+        self._is_async = isinstance(self, AsyncAdaptedQueuePool)
+        self._driver = getattr(options.get("dialect"), "driver", None)
         self._has_reported_refusal = False
         self._section = self.logging_name or "sql"
 
@@ -47,9 +49,9 @@ class ReservePool(QueuePool):
     def connect(self) -> PoolProxiedConnection:
         guard = GUARD.get()
         if guard is not None:
-            guard.admit(is_async=self._is_asyncio)
+            guard.admit(is_async=self._is_async)
         connection = connect_within_deadline(self._connect_in_turn, can_cut=True)
-        if guard is not None and not self._is_asyncio:
+        if guard is not None and not self._is_async:
             guard.watch(connection)
         return connection
 
@@ -62,7 +64,7 @@ class ReservePool(QueuePool):
             if ticket.decision is not None and not ticket.decision.done():
                 self._wait_for(ticket, deadline, until_s, timeout_s / CHECKS_PER_TIMEOUT)
             try:
-                if getattr(self._dialect, "driver", None) == "asyncpg":
+                if self._driver == "asyncpg":
                     return connect_shielded(partial(self._check_out, ticket))
                 return self._check_out(ticket)
             except Exception as error:
@@ -77,7 +79,7 @@ class ReservePool(QueuePool):
 
     def _wait_for(self, ticket: Ticket, deadline: Deadline | None, until_s: float, check_s: float) -> None:
         try:
-            with nullcontext() if self._is_asyncio else spare_thread():
+            with nullcontext() if self._is_async else spare_thread():
                 self._poll(ticket, deadline, until_s, min(max(check_s, CHECK_S_MIN), CHECK_S_MAX))
         except BaseException:
             self._admission.release(ticket)
@@ -89,7 +91,7 @@ class ReservePool(QueuePool):
     def _poll(self, ticket: Ticket, deadline: Deadline | None, until_s: float, check_s: float) -> None:
         decision = ticket.decision
         assert decision is not None
-        on_loop = asyncio.wrap_future(decision) if self._is_asyncio else None
+        on_loop = asyncio.wrap_future(decision) if self._is_async else None
         blocked = 0  # the most so far, because the first timeout ends a deadlock for those that time out next
         while not decision.done():
             blocked = max(blocked, self._admission.count_blocked())

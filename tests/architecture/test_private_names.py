@@ -14,20 +14,17 @@ from tests.architecture.source_tree import ROOT
 PRIVATE_NAMES = {
     "aiosqlite": {"aiosqlite.core": "_conn _connection _connection_worker_thread _STOP_RUNNING_SENTINEL"},
     "alembic": {
-        "alembic.runtime.environment": "_migration_context",
         "alembic.runtime.migration": "_transaction",
-        "alembic.script.base": "_upgrade_revs _downgrade_revs",
+        "alembic.script.base": "_upgrade_revs",
         "alembic.script.revision": "_all_down_revisions",
-        "alembic.util.langhelpers": "_proxy",
     },
+    "asyncpg": {"asyncpg.connection": "_cancel _transport"},
     "dependency-injector": {"dependency_injector.wiring": "_patched_registry _callables"},
     "pymysql": {"pymysql.cursors": "_result"},
     "sqlalchemy": {
         "sqlalchemy.orm.session": "_flushing",
-        "sqlalchemy.pool.base": "_dialect _is_asyncio",
-        "sqlalchemy.pool.impl": "_do_return_conn _dec_overflow _max_overflow",
+        "sqlalchemy.pool.impl": "_do_return_conn _dec_overflow",
         "sqlalchemy.sql.schema": "_create_rule _creation_order _ddl_if _type_bound",
-        "sqlalchemy.sql.sqltypes": "_db_value_for_elem",
         "sqlalchemy.sql.type_api": "_variant_mapping",
     },
 }
@@ -44,4 +41,4 @@ def test_these_libraries_have_upper_bounds() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     requirements = map(Requirement, [*project["dependencies"], *project["optional-dependencies"]["sql"]])
     capped = {each.name for each in requirements if any(bound.operator == "<" for bound in each.specifier)}
-    assert set(PRIVATE_NAMES) - capped == set()
+    assert set(PRIVATE_NAMES) - capped == {"asyncpg"}  # which no starter installs

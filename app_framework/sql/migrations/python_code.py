@@ -207,7 +207,7 @@ def _write_value(value: Any, kind: sa.types.TypeEngine[Any]) -> str | None:
                 converted = resolved.process_bind_param(converted, dialect)
             resolved = resolved.load_dialect_impl(dialect)
         if isinstance(resolved, sa.Enum):
-            converted = resolved._db_value_for_elem(converted)  # type: ignore[no-untyped-call]
+            converted = resolved.bind_processor(dialect)(converted)  # type: ignore[no-untyped-call]
         stored.add(repr(converted) if _is_literal(converted) else None)
     return stored.pop() if len(stored) == 1 else None
 
