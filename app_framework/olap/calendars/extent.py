@@ -162,6 +162,13 @@ def write_counts_in_table(calendar: Calendar) -> str:
     return "NOT EXISTS (FROM selected)" if calendar.selected else "false"
 
 
+def cut_table_after_selected(periods: str, passes: str) -> str:
+    """Write the numbered rows of a table of periods. Those without facts count only up to the end of the filters."""
+    end = f"max({NUMBER}) FILTER ({passes}) OVER ()"
+    counts = f"{HAS_FACTS} OR ({COUNTS} AND coalesce({NUMBER} <= {end}, false))"
+    return f"SELECT * REPLACE ({counts} AS {COUNTS}) FROM ({periods}) AS t"
+
+
 def write_period_ends(calendar: Calendar, passes: str) -> str:
     """Write the ends of computed periods: those of the facts, of filters without facts, and of other fact tables."""
     span = f"min({START}) AS low, max({START}) AS high FROM periods AS t"

@@ -24,6 +24,7 @@ pytestmark = pytest.mark.slow
 QUERIES = 20
 AMONG_SHOWN_CELLS = ("shift", "counted window")
 """The kinds that are null in a cell without rows of their own, and read the cells that a query shows."""
+ROWS = {"all_members": [], "totals": "none"}
 BY_NAME = {whole.name: whole for whole in WHOLES}
 GAP = {"gap": {"formula": "coalesce(sold, 0) - coalesce(target, 0)"}}
 NULLABLE_GAP = {"nullable": {"formula": "sold - target"}}
@@ -39,6 +40,10 @@ def read_one_cell(node, cube, query, cell):
     members = {level: member for level, member in zip(query["levels"], cell, strict=False) if member is not None}
     where = query["where"] | members
     return read_cells(node, cube, ["x"], group=query["group"], define=query["define"], where=where)[()][0]
+
+
+def find_last(cells):
+    return max(cell[-1] for cell in cells if cell[-1] is not None)
 
 
 def compare_with_part(node, chance):
@@ -60,6 +65,9 @@ def compare_with_part(node, chance):
     in_whole = read_cells(node, whole.name, ["x", *beside], **query)
     size = len(own_query["levels"])
     values = {cell[:size]: found[0] for cell, found in in_whole.items() if not any(cell[size:])}
+    if "all_members" in query and not read_cells(node, whole.part(table), MEASURES[table][:1], **own_query | ROWS):
+        # A filter without rows is listed to its end, but in the whole only to the last row of any part.
+        in_part = {cell: found for cell, found in in_part.items() if cell in values or cell[-1] < find_last(values)}
     for cell, (value,) in in_part.items():
         assert values.get(cell) == value or (cell not in values and not value), (cell, case)
 
@@ -128,6 +136,19 @@ def test_the_period_before_the_first_row_of_a_part_reads_the_next_one(node, whol
         assert read_cells(node, whole.part(table), ["x"], where=where, define=define)[()] == own[first], level
         assert read_cells(node, whole.name, ["x", beside], where=where, define=define)[()][:1] == own[first], level
         assert read_cells(node, whole.name, ["x", beside], levels, define=define)[cell][:1] == own[first], level
+
+
+@pytest.mark.parametrize(
+    ("name", "table", "level", "beside", "first"),
+    [("a", "sales", "date", "target", 4), ("g", "budget", "month", "sold", 9)],
+)
+def test_a_cell_after_the_last_row_has_no_next_balance(node, name, table, level, beside, first):
+    define = list_measures(MEASURES[table][0], level, "month")["next balance"]
+    where = {"year": 2025, "month": first}
+    assert read_cells(node, BY_NAME[name].part(table), ["x"], where=where, define=define) == {(): (None,)}
+    where = {"year": 2025, "month": {"from": first}}
+    cells = read_cells(node, name, ["x", beside], ["year", "month"], where=where, define=define)
+    assert [found[0] for found in cells.values()] == [None] * (13 - first)
 
 
 @pytest.mark.parametrize("whole", WHOLES, ids=lambda whole: f"{whole.calendar} by {whole.period}")
