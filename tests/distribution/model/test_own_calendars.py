@@ -325,3 +325,19 @@ def test_a_strict_shift_counts_the_members_of_the_whole_with_a_hint(small):
     assert not ask("shop").hints
     assert not ask("shop", ["year"], strict=True).hints
     assert not ask("shop", ["date"], level="date", strict=True).hints
+
+
+@pytest.mark.parametrize("month", ["strftime(day, '%Y-%m')", "year(day) * 100 + month(day)"])
+def test_a_running_total_of_a_shift_counts_the_months_without_rows_of_a_single_level(tmp_path, month):
+    files = {"budget": "day,amount\n2024-01-01,1\n2024-03-01,10\n2024-06-01,100", "sales": "day,amount\n2024-01-05,7"}
+    parts = {
+        f"shop_{name}": {"base": name, "dimensions": {"Time": {"levels": {"month": month}}}, "measures": measures}
+        for name, measures in (("budget", {"target": {"sum": "amount"}}), ("sales", {"sold": {"sum": "amount"}}))
+    }
+    define = {"y": {"date_shift": "target", "level": "month", "by": "P1M"}, "x": {"cumulative": "y", "level": "month"}}
+    with prepare_whole(tmp_path, files, parts).run() as node:
+        for cube, beside in (("shop_budget", []), ("shop", ["sold"])):
+            cells = read_cells(node, cube, ["x", *beside], ["month"], define=define, totals="grand")
+            assert [found[0] for found in cells.values()] == [None, 1, 11, 11], cube
+            cells = read_cells(node, cube, ["x", *beside], ["month"], define=define, all_members=["month"])
+            assert [found[0] for found in cells.values()] == [None, 1, 1, 11, 11, 11], cube
