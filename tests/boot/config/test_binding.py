@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import pytest
 from pydantic import model_validator
@@ -319,3 +319,20 @@ def test_all_models_of_the_tests_bind_when_nothing_is_set(folder: ConfigFolder) 
     """Defaults are valid values."""
     environment = folder.load()
     environment.check(required=MODELS)
+
+
+class LimitProperties(ConfigProperties, prefix="limits"):
+    low: int = 1
+    high: int = Field(default_factory=lambda fields: 2 * fields["low"])
+    retries: int = 3
+    by_plan: dict[Literal["free", "premium"], int] = Field(default={})
+
+
+def test_errors_after_a_default_that_depends_on_an_invalid_field_are_reported_too(folder: ConfigFolder) -> None:
+    problems = folder.problems(models=[LimitProperties], inline="limits: {low: few, retries: many}")
+    assert [("limits.low" in text, "limits.retries" in text) for text in problems] == [(True, False), (False, True)]
+
+
+def test_a_misspelt_key_of_a_map_gets_the_nearest_choice(folder: ConfigFolder) -> None:
+    (problem,) = folder.load(models=[LimitProperties], inline="limits: {by-plan: {premum: 9}}").problems
+    assert problem.action == "Write 'premium' instead of 'premum'."

@@ -6,9 +6,11 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
+from app_framework.cluster.backends.memory import MemoryBackend
 from app_framework.cluster.http.verdict import verdict
 from app_framework.cluster.membership.heartbeat import Heartbeat
 from app_framework.cluster.state.view import ClusterView
@@ -125,3 +127,15 @@ def test_heartbeats_of_newer_versions_count() -> None:
     sent = json.loads(heartbeat.as_bytes())
     assert Heartbeat.from_bytes(json.dumps({**sent, "load": 0.5}).encode()) == heartbeat
     assert [Heartbeat.from_bytes(data) for data in (b"{}", b"[]", b"7", b"x")] == [None] * 4
+
+
+def test_a_node_that_still_reaches_a_silent_leader_waits_for_its_lease(tmp_path: Path, monkeypatch) -> None:
+    async def scenario(nodes: World) -> None:
+        monkeypatch.setattr(MemoryBackend, "reaches", AsyncMock(return_value=True))  # as for a paused process
+        await nodes.trio()
+        await nodes.kill("a")
+        await asyncio.sleep(SOON_S)
+        assert [view.state for view in nodes.views() if view.state == "LEADER"] == []
+        await nodes.until(lambda: nodes.agree(3, active=2))
+
+    run(tmp_path, scenario)

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from app_framework.cluster.membership.lost_decisions import STARTS, bring_back, note_start
-from app_framework.cluster.state.registry import KEY, Member, Registry
+from app_framework.cluster.membership.lost_decisions import STARTS, bring_back, merged_registry, note_start
+from app_framework.cluster.state.registry import KEY, UNTAGGED, Member, Registry
 from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 
@@ -132,3 +132,18 @@ def test_members_that_came_later_belong_to_the_cluster_again(tmp_path: Path) -> 
             assert (registry.term, registry.lease.node) == (7, None), "a follower of term 7 would not follow term 1"
 
     asyncio.run(main())
+
+
+def test_a_returning_member_keeps_its_tag_unless_another_has_taken_it() -> None:
+    def add_members(**tags: str) -> Registry:
+        members = (Member(name, name, f"http://{name}", "", "voter") for name in tags)
+        return replace(REGISTRY, members=(*REGISTRY.members, *(replace(one, tag=tags[one.id]) for one in members)))
+
+    merged = merged_registry(add_members(d="B"), add_members(b="B", c="C"))
+    assert {member.id: member.tag for member in merged.members[1:]} == {"d": "B", "b": UNTAGGED, "c": "C"}
+
+
+def test_a_lost_record_is_reported_only_if_people_had_decided_something_else(tmp_path: Path) -> None:
+    lost = {"same": '{"settings":1,"owner":"a"}', "other": '{"settings":1,"owner":"a"}'}
+    after = {"same": '{"settings":1,"owner":"b"}', "other": '{"settings":2,"owner":"a"}'}
+    assert asyncio.run(restored(tmp_path, {}, lost, after)) == (after, {"other": lost["other"]})
