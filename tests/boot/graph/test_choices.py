@@ -6,7 +6,9 @@ from app_framework import component
 from app_framework.boot import WiringError, on_component
 from app_framework.errors import UserError
 from app_framework.testing import ContextRunner
-from tests.boot.graph.test_component_forms import Order, Tax, User, Vat, received, returning
+
+
+class User: ...
 
 
 class Ledger:
@@ -49,12 +51,6 @@ def test_a_condition_of_the_user_sees_the_components_of_later_scanned_modules(pr
     project.write({"shop/audit.py": audit, "shop/ledger.py": ledger, "main.py": 'app = Application(scan="shop")'})
     with project.runner().run() as context:
         assert {"audit", "ledger"} <= context.definitions.keys()
-
-
-def test_a_tuple_is_compared_by_the_type_of_each_position():
-    pair = Vat(), Order()
-    beans = returning(tuple[Vat, Order], pair, "pair"), returning(tuple[Vat, Vat], (Vat(), Vat()), "twins")
-    assert received(tuple[Tax, Order], *beans) is pair
 
 
 def test_an_unknown_exclusion_lists_the_installed_auto_configurations():

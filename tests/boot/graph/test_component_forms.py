@@ -566,3 +566,9 @@ def test_markers_without_effect_are_reported_with_their_line(load: Load, log: py
         "@bean on shop.Made.inner (:15)",
         "@runner on shop.Twice.run (:21)",
     ]
+
+
+def test_a_tuple_is_compared_by_the_type_of_each_position():
+    pair = Vat(), Order()
+    beans = returning(tuple[Vat, Order], pair, "pair"), returning(tuple[Vat, Vat], (Vat(), Vat()), "twins")
+    assert received(tuple[Tax, Order], *beans) is pair
