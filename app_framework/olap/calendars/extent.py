@@ -120,7 +120,7 @@ def _write_span_of_others(calendar: Calendar, level: Level, *, is_listed: bool) 
 
 def write_series(calendar: Calendar) -> tuple[str, str]:
     """Write the days or months from the first to the last one, and the condition for those that a query asks for."""
-    unit = calendar.clock[-1].part[0] if calendar.clock[-1].part else "day"
+    unit = calendar.unit
     start = f"date_trunc('{unit}', greatest(least(origin, earliest), DATE '{FIRST_DAY}') - {calendar.margin})"
     end = f"least(greatest(horizon, latest), DATE '{LAST_DAY}') + {calendar.margin}"
     series = f"generate_series({start}, {end}, INTERVAL 1 {unit})"
@@ -144,7 +144,7 @@ def cut_after_selected(calendar: Calendar, days: str, passes: str) -> str:
     counts = f"{COUNTS} OR ({DATE} > high AND {DATE} <= {_END})"
     if calendar.moves:
         counts += f" OR coalesce({DATE} >= {_BEGIN} AND {TIME} < low, false)"
-    unit = calendar.clock[-1].part[0] if calendar.clock[-1].part else "day"
+    unit = calendar.unit
     low = f"date_trunc('{unit}', least({_BEGIN}, earliest) - {calendar.margin})"
     high = f"greatest({_END}, latest) + {calendar.margin}"
     is_near = f"{DATE} <= {high} AND ({DATE} >= {low} OR origin = low)"
@@ -177,6 +177,8 @@ def write_period_ends(calendar: Calendar, passes: str) -> str:
     spans = [f"SELECT 'facts' AS origin, {span} SEMI JOIN with_facts AS f ON {has_facts}"]
     if passes:
         spans.append(f"SELECT 'filters', {span} WHERE {passes} AND NOT EXISTS (FROM selected) HAVING {has_end}")
+    if calendar.asked and (last := calendar.asked[1]):
+        spans.append(f"SELECT 'all members', NULL, max({START}) FROM periods WHERE {START} <= DATE '{last}'")
     if calendar.others:
         is_other = calendar.match(calendar.others, "t", "others")
         spans.append(f"SELECT 'others', {span} SEMI JOIN others ON {is_other} HAVING {has_end}")

@@ -9,11 +9,12 @@ from enum import Enum, auto
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.calculation import DateShift
-from app_framework.olap.model.calendar import SECOND_US, Period
+from app_framework.olap.model.calendar import SECOND_US, TRUNCATION_UNITS, Period
 from app_framework.olap.model.dimension import Condition, Level
 from app_framework.olap.model.time_levels import (
     decides,
     find_civil_parts,
+    follows,
     is_date,
     is_in_calendar,
     is_truncated,
@@ -105,6 +106,12 @@ class Calendar:
         return self.grain in (Grain.DAYS, Grain.TIMES)
 
     @property
+    def unit(self) -> str:
+        """The period of a row of an exact calendar, such as "month"."""
+        finest = self.clock[-1]
+        return finest.part[0] if finest.part else finest._unit or "day"
+
+    @property
     def has_all_days(self) -> bool:
         """Whether it also has the days without facts. Among single times, a midnight stands for its day."""
         return self.is_exact and not self.path[-1].timed
@@ -176,10 +183,26 @@ def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) ->
         return (time,)
     if dates:
         return (min(dates, key=lambda level: (not level.timed, level != way, level.full_name)),)
+    if way.day is None and way._unit and (first_days := _choose_first_days(levels)):
+        return (first_days,)
     parts = find_civil_parts(sorted(levels, key=lambda level: level.full_name))
     is_enough = bool(parts) and all(level in parts or decides(parts, level) for level in levels)
     is_enough = is_enough and not any(level.role == "listed" and level.period.follows for level in levels)
     return parts if way.day is None or (is_enough and not any(move.members for move in moves)) else (way.day,)
+
+
+def _choose_first_days(levels: set[Level]) -> Level | None:
+    """Return the finest level whose members are the first days of periods, if these decide all other levels."""
+    finest = max(levels, key=lambda level: (("", *TRUNCATION_UNITS).index(level._unit), level.full_name))
+    # A week may lie in two months, also if it is below them in a hierarchy.
+    whole = () if finest._unit == "week" else TRUNCATION_UNITS[: TRUNCATION_UNITS.index(finest._unit) + 1]
+
+    def is_decided(level: Level) -> bool:
+        unit = level.part[0] if level.part else level._unit
+        return follows((finest,), level) or (unit in whole and decides((finest,), level))
+
+    is_computed = all(level.of_day and not level.timed for level in levels)
+    return finest if is_computed and all(map(is_decided, levels - {finest})) else None
 
 
 def _choose_time(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> Level | None:

@@ -133,6 +133,8 @@ class TimeGrain:
     is_truncated: bool = False  # whether its member is the time, rounded down to the step
 
 
+TRUNCATION_UNITS = ("year", "quarter", "month", "week", "day")
+"""The periods to whose first day a level may round a date, the longest first."""
 STANDARD = ("year", "quarter", "month", "day")
 """The levels of a date hierarchy that declares none."""
 

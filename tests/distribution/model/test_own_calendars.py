@@ -327,17 +327,33 @@ def test_a_strict_shift_counts_the_members_of_the_whole_with_a_hint(small):
     assert not ask("shop", ["date"], level="date", strict=True).hints
 
 
-@pytest.mark.parametrize("month", ["strftime(day, '%Y-%m')", "year(day) * 100 + month(day)"])
-def test_a_running_total_of_a_shift_counts_the_months_without_rows_of_a_single_level(tmp_path, month):
+@pytest.mark.parametrize("finer", [{}, {"date": "day"}], ids=["monthly sales", "daily sales"])
+@pytest.mark.parametrize(
+    "month",
+    [
+        "strftime(day, '%Y-%m')",
+        "year(day) * 100 + month(day)",
+        "date_trunc('month', day)",
+        "CAST(date_trunc('month', day) AS DATE)",
+    ],
+)
+def test_a_single_level_of_months_has_those_without_rows(tmp_path, month, finer):
     files = {"budget": "day,amount\n2024-01-01,1\n2024-03-01,10\n2024-06-01,100", "sales": "day,amount\n2024-01-05,7"}
     parts = {
-        f"shop_{name}": {"base": name, "dimensions": {"Time": {"levels": {"month": month}}}, "measures": measures}
-        for name, measures in (("budget", {"target": {"sum": "amount"}}), ("sales", {"sold": {"sum": "amount"}}))
+        f"shop_{name}": {"base": name, "dimensions": {"Time": {"levels": levels}}, "measures": {of: {"sum": "amount"}}}
+        for name, levels, of in (("budget", {"month": month}, "target"), ("sales", {"month": month} | finer, "sold"))
     }
-    define = {"y": {"date_shift": "target", "level": "month", "by": "P1M"}, "x": {"cumulative": "y", "level": "month"}}
+    define = {
+        "before": {"date_shift": "target", "level": "month", "by": "P1M"},
+        "so_far": {"cumulative": "before", "level": "month"},
+        "balance": {"closing": "target", "level": "month"},
+        "balance_before": {"date_shift": "balance", "level": "month", "by": "P1M"},
+    }
+    expected = [(None, None, None), (1, 1, 1), (None, 1, 1), (10, 11, 10), (None, 11, 10), (None, 11, 10)]
     with prepare_whole(tmp_path, files, parts).run() as node:
         for cube, beside in (("shop_budget", []), ("shop", ["sold"])):
-            cells = read_cells(node, cube, ["x", *beside], ["month"], define=define, totals="grand")
-            assert [found[0] for found in cells.values()] == [None, 1, 11, 11], cube
-            cells = read_cells(node, cube, ["x", *beside], ["month"], define=define, all_members=["month"])
-            assert [found[0] for found in cells.values()] == [None, 1, 1, 11, 11, 11], cube
+            query = ["before", "so_far", "balance_before", *beside], ["month"]
+            cells = read_cells(node, cube, *query, define=define, totals="grand")
+            assert [found[:3] for found in cells.values()] == [expected[0], expected[2], expected[5], (11, 11, 10)]
+            cells = read_cells(node, cube, *query, define=define, all_members=["month"])
+            assert [found[:3] for found in cells.values()] == expected, cube
