@@ -170,26 +170,19 @@ def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:
     return f', or leave the cell out with `range: "{rest}"`'
 
 
-def table_sheets(path: Path, copy: Path, file: str, *, with_empty: bool = False) -> list[str]:
-    """Return the sheets that have a table.
-
-    Args:
-        path: the workbook.
-        copy: a new file for an archive that has to be packed again.
-        file: its name in errors.
-        with_empty: whether a sheet counts that has only the header of another sheet's table.
-    """
+def table_sheets(path: Path, copy: Path, file: str) -> list[str]:
+    """Return the sheets that have a table. `copy` is a new file for an archive that has to be packed again."""
     with _opened(path, copy, file) as book:
-        names = _names(book)
-        if len(names) == 1:  # a single sheet need not be read
-            return names
-        tables = {sheet.name: _read_wide_rows(sheet)[:1] for sheet in _find_table_sheets(book)}
-        headers = [header for header in tables.values() if header and with_empty]
-        return [
-            name
-            for name in names
-            if name in tables or (headers and _read_wide_rows(book.get_sheet_by_name(name)) in headers)
-        ]
+        names = _names(book)  # a single sheet need not be read
+        return names if len(names) == 1 else [sheet.name for sheet in _find_table_sheets(book)]
+
+
+def list_other_sheets(path: Path, copy: Path, file: str) -> dict[str, bool]:
+    """Return the sheets with values but without a table, each with whether it has the header of another one's table."""
+    with _opened(path, copy, file) as book:
+        headers = {sheet.name: _read_wide_rows(sheet)[:1] for sheet in _find_table_sheets(book)}
+        others = (book.get_sheet_by_name(name) for name in _names(book) if name not in headers)
+        return {sheet.name: _read_wide_rows(sheet) in headers.values() for sheet in others if sheet.start is not None}
 
 
 def sheet_names(path: Path) -> list[str]:
@@ -259,8 +252,7 @@ def _find_table_sheets(book: CalamineWorkbook) -> list[CalamineSheet]:
 
 def _read_wide_rows(sheet: CalamineSheet) -> list[list[Cell]]:
     """Return the values of the first two rows that have several."""
-    rows = sheet.iter_rows() if sheet.start is not None else ()
-    values: Iterator[list[Cell]] = ([cell for cell in row if cell != ""] for row in rows)
+    values: Iterator[list[Cell]] = ([cell for cell in row if cell != ""] for row in sheet.iter_rows())
     return [*islice((row for row in values if len(row) > 1), 2)]
 
 

@@ -66,7 +66,7 @@ def read_head(file: str, written: FileFormat, settings: FileSettings, *, with_va
         return None
 
 
-def read_sheet_heads(file: str, settings: FileSettings, *, with_empty: bool = False) -> dict[str, FileHead | None]:
+def read_sheet_heads(file: str, settings: FileSettings) -> dict[str, FileHead | None]:
     """Return the beginning of each sheet of a local workbook with several tables, and nothing for any other file."""
     from app_framework.database.parsing.spreadsheet import table_sheets  # it needs libraries for archives
 
@@ -74,7 +74,7 @@ def read_sheet_heads(file: str, settings: FileSettings, *, with_empty: bool = Fa
         return {}
     try:
         with TemporaryDirectory(prefix="app-framework-") as folder:
-            sheets = table_sheets(Path(file), Path(folder) / "workbook.zip", file, with_empty=with_empty)
+            sheets = table_sheets(Path(file), Path(folder) / "workbook.zip", file)
     except FileRefusedError:
         return {}
     return {sheet: read_head(file, "xlsx", replace(settings, sheet=sheet)) for sheet in sheets if len(sheets) > 1}

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
+from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
+from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
 from app_framework.database.reading.file_sets import SHEET_COLUMN
-from app_framework.inference.files.file_groups import DataFile, split_sheet
+from app_framework.inference.files.file_groups import DataFile, remove_periods, split_sheet
 from app_framework.inference.files.file_heads import read_sheet_heads
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.warning_kinds import ModelWarning
@@ -24,7 +28,7 @@ def split_workbooks(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
     named = settings.sheet.split(SHEET_SEPARATOR)
     sheets = []
     for file in files:
-        heads = read_sheet_heads(file.name, settings, with_empty=True)
+        heads = read_sheet_heads(file.name, settings) | dict.fromkeys(_find_empty_sheets(file.name))
         parts = [
             replace(file, name=f"{file.name}#{sheet}", head=head, sheets=(), renames=())
             for sheet, head in heads.items()
@@ -32,6 +36,24 @@ def split_workbooks(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
         ]
         sheets += [part.rename_columns(table.renamed_columns) for part in parts] or [file]
     return sheets if len(sheets) > len(files) else []
+
+
+def _find_empty_sheets(file: str) -> list[str]:
+    """Return the sheets that give no rows, although they have the header of the others, or are named like them."""
+    from app_framework.database.parsing.spreadsheet import list_other_sheets, table_sheets  # they need more libraries
+
+    if is_remote(file):
+        return []
+    try:
+        with TemporaryDirectory(prefix="app-framework-") as folder:
+            workbook = Path(file), Path(folder) / "workbook.zip", file
+            others = list_other_sheets(*workbook)
+            tables = table_sheets(*workbook) if others else []
+    except FileRefusedError:
+        return []
+    series = {remove_periods(name.casefold()) for name in tables}
+    named = (name for name, has_header in others.items() if has_header or remove_periods(name.casefold()) in series)
+    return [*named] if len(tables) > 1 else []
 
 
 def hide_sheet_column(roles: TableRoles) -> TableRoles:

@@ -106,6 +106,18 @@ def test_files_sheets_pages_and_notebooks_have_the_same_warnings(
         assert list_headlines(capsys.readouterr().out) == headlines
 
 
+@pytest.mark.parametrize(
+    "lines",
+    [["Sales", HEADER], ["Sales"], [line.replace(",", ";") for line in export(3)]],
+    ids=["header", "title", "one column"],
+)
+def test_a_sheet_of_the_series_that_gives_no_rows_is_named(tmp_path: Path, lines: list[str]) -> None:
+    sheets = {"Jan": ["Sales", *export(1)], "Feb": ["Sales", *export(2)], "Mar": lines, "Notes": ["Net"], "Sheet1": []}
+    write_workbook(tmp_path / "sales.xlsx", sheets)
+    (warning,) = open_folder(tmp_path, ["sheet=*"]).warnings
+    assert (warning.kind, warning.files) == ("empty-files", ("sales.xlsx#Mar",))
+
+
 def test_a_copied_workbook_is_named_once_and_a_copied_sheet_beside_it(tmp_path: Path) -> None:
     for name in ("2024", "2024 (1)"):
         write_workbook(tmp_path / f"{name}.xlsx", {"Jan": export(1), "Feb": export(2)})
