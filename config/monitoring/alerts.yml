@@ -1,10 +1,12 @@
 # Alert rules for Prometheus, which scrapes /actuator/prometheus of every node. The job may have any name:
-# it is recognised by `event_loop_lag_seconds`, which every node reports.
+# it is recognised by `event_loop_lag_seconds`, which every node reports. Other jobs raise no alert.
 groups:
   - name: app-framework
     rules:
       - alert: NodeDown
-        expr: up == 0 and on (job) last_over_time(event_loop_lag_seconds[1d])
+        expr: >-
+          up == 0 and on (job)
+          (last_over_time(event_loop_lag_seconds[1d]) or last_over_time(ALERTS{alertname="NodeDown"}[1h]))
         for: 1m
         annotations: {summary: "{{ $labels.instance }} does not respond"}
       - alert: NoNodeScraped
@@ -43,6 +45,7 @@ groups:
         expr: >-
           sum by (instance) (rate(http_server_requests_seconds_count{outcome="SERVER_ERROR"}[5m]))
           > 0.05 * sum by (instance) (rate(http_server_requests_seconds_count[5m]))
+          and on (instance) event_loop_lag_seconds
         for: 5m
         annotations: {summary: "more than 5 % of the requests to {{ $labels.instance }} fail; its log has the reasons"}
       - alert: RequestsWaitForThreads
@@ -50,7 +53,7 @@ groups:
         for: 5m
         annotations: {summary: "handlers without async use all threads of {{ $labels.instance }} (server.threads.max)"}
       - alert: ManyOpenFiles
-        expr: process_open_fds > 10000
+        expr: process_open_fds > 10000 and on (job, instance) event_loop_lag_seconds
         for: 15m
         annotations: {summary: "{{ $labels.instance }} has {{ $value }} open files"}
       - alert: ComponentDown
@@ -59,13 +62,15 @@ groups:
         annotations:
           summary: "{{ $labels.component }} of {{ $labels.instance }} is {{ $labels.status }}; see /actuator/health"
       - alert: DiskAlmostFull
-        expr: disk_free_bytes < 0.1 * disk_total_bytes
+        expr: disk_free_bytes < 0.1 * disk_total_bytes and on (job, instance) event_loop_lag_seconds
         for: 5m
         annotations: {summary: "{{ $labels.path }} of {{ $labels.instance }} has {{ $value | humanize }}B left"}
   - name: app-framework-data
     rules:
       - alert: DiskFillsUp
-        expr: predict_linear(disk_free_bytes[6h], 4 * 86400) < 0 and disk_free_bytes < 0.4 * disk_total_bytes
+        expr: >-
+          predict_linear(disk_free_bytes[6h], 4 * 86400) < 0 and disk_free_bytes < 0.4 * disk_total_bytes
+          and on (job, instance) event_loop_lag_seconds
         for: 1h
         annotations: {summary: "{{ $labels.path }} of {{ $labels.instance }} will be full within four days"}
       - alert: TableGrowsFast

@@ -41,6 +41,7 @@ TROUBLES: dict[str, dict[str, str]] = {
     "DeadLetters": {"messages_dead": "1"},
 }
 """The series that make each alert fire, and no other: the first value, and what each minute adds."""
+OF_ANOTHER_JOB = {"up": 0, "process_open_fds": 20000, "disk_free_bytes": 5, "disk_total_bytes": 100}
 OWN_LABELS = {"http_server_requests_seconds_count": ',outcome="SERVER_ERROR"', "health_status": ',status="DOWN"'}
 
 
@@ -49,6 +50,8 @@ def test_each_alert_fires_for_its_failure_in_a_job_of_any_name(tmp_path: Path) -
     assert rules == list(TROUBLES)
     tests = [expect_alerts({}, []), *(expect_alerts(series, [alert]) for alert, series in TROUBLES.items())]
     tests.append(expect_alerts({"event_loop_lag_seconds": "_"}, ["NoNodeScraped"]))  # no node was ever scraped
+    for_days = {"up": "1x30 0", "event_loop_lag_seconds": "0x30 _"}
+    tests.append(expect_alerts(for_days, ["NodeDown", "NoNodeScraped"]))
     suite = {"rule_files": [str(ALERTS)], "evaluation_interval": "20m", "tests": tests}
     (tmp_path / "tests.yml").write_text(yaml.safe_dump(suite))
     run_program(find_program("prometheus", "promtool"), "test", "rules", tmp_path / "tests.yml")
@@ -68,7 +71,10 @@ def expect_alerts(series: dict[str, str], alerts: list[str]) -> dict[str, Any]:
         {"series": f"{name}{{{target}{OWN_LABELS.get(name, '')}}}", "values": f"{values}x{MINUTES}"}
         for name, values in ({"up": "1", "event_loop_lag_seconds": "0"} | series).items()
     ]
-    inputs.append({"series": 'up{job="printer",instance="10.1.2.4:9100"}', "values": f"0x{MINUTES}"})  # not a node
+    inputs += [
+        {"series": f'{name}{{job="printer",instance="10.1.2.4:9100"}}', "values": f"{value}x{MINUTES}"}
+        for name, value in OF_ANOTHER_JOB.items()
+    ]
     firing = {
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
         "eval_time": f"{MINUTES}m",
