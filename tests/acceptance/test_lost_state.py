@@ -47,10 +47,10 @@ def start_trio(nodes: Cluster) -> list[ClusterNode]:
     return list(nodes.nodes.values())
 
 
-def until_copied(node: ClusterNode, text: str) -> None:
-    """Wait until the copy of the cluster metadata on the disk of a node has a text."""
+def until_copied(node: ClusterNode, text: str, count: int = 1) -> None:
+    """Wait until the copy of the cluster metadata on the disk of a node has a text in some entries."""
     path = node.folder / "data/cluster/snapshot.json"
-    until(lambda: any(text.encode() in each.value for each in read_snapshot(path).entries), "the copy is written")
+    until(lambda: sum(text.encode() in each.value for each in read_snapshot(path).entries) >= count, "it is copied")
 
 
 def test_a_node_that_has_not_joined_refuses_every_list_until_it_has(tmp_path: Path) -> None:
@@ -324,6 +324,7 @@ def test_a_voter_with_damaged_files_gets_everything_from_the_others(pattern: str
 def test_a_damaged_voter_whose_peers_are_gone_is_recovered(tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)
+        until_copied(b, "old", len(RULES))  # the copy follows the store, which is about to be lost on all nodes
         assert b.stop() == 0
         for node in (a, c):
             node.kill_machine()
