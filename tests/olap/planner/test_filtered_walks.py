@@ -144,7 +144,7 @@ def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionT
         assert by_date == [
             (date(2024, 2, 1), 22, 5, 22 / 180, 3),
             (date(2024, 4, 1), 66, 40, 44 / 180, 1),
-            (None, 66, None, 66 / 180, 1),
+            (None, 66, 45, 66 / 180, 1),
         ]
 
 
