@@ -135,11 +135,8 @@ export const writeDay = (day) => (isEmbedded ? writeDays({ from: day, to: day })
 
 // ---- fields ----
 
-// Returns the percentage points in 1 of a measure, or 0 if it is no percentage. "Cancelled, %" is one that is already multiplied.
-export const findPointsPerUnit = ({ format, caption = "", derived = "" }) => {
-  if (format?.includes("%")) return 100;
-  return /(, ?|\(|\bin )%/.test(caption.slice(0, caption.length - derived.length)) ? 1 : 0;
-};
+// A caption such as "Late, %" is that of a value in percent.
+export const findPointsPerUnit = ({ format, caption }) => (format?.includes("%") ? 100 : Number(/(, |\()%/.test(caption)));
 
 // Returns the function that writes the values of a field of the cube. A measure without a value is empty.
 export const writerOf = (field) => {
