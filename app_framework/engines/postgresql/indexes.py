@@ -59,7 +59,7 @@ def _imply(condition: exp.Expr, *, is_guarded: bool = False) -> str:
     found = [sql for calendar in _read_calendars(parts) for sql in calendar.write_ranges()]
     for part in parts:
         if isinstance(part, exp.Or):
-            alternatives = [_imply(each, is_guarded=is_guarded) for each in _split(part, exp.Or)]
+            alternatives = [_imply(alternative, is_guarded=is_guarded) for alternative in _split(part, exp.Or)]
             found.append(f"({' OR '.join(alternatives)})" if all(alternatives) else "")
         if (guarded := _read_guarded(part)) is not None:
             found.append(_imply(guarded, is_guarded=True))
