@@ -135,7 +135,7 @@ def is_placed(path: Sequence[Level]) -> bool:
         return bool(way.date)
     comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
     # A level that is alone in its hierarchy, such as the weekday of a calendar table, may come again as well.
-    # Only members that never do have a length.
+    # A level with a known length does not.
     is_step = len(path) > 1 or find_length(way) is not None or (way.day is not None and is_above(way, way.day))
     return not top.ordinal and not comes_again and is_step
 
