@@ -157,14 +157,13 @@ async def _restore_entries(
                     entry for entry in present.values() if entry.revision > since and id_ in entry.key.split(".")[2:]
                 ]
     for key in sorted(lost | {key for key, entry in present.items() if entry.revision > since}):
-        there = present.get(key)
-        mine = former.get(key)
         is_new = _find_unit(key) in new
         # Nodes that have not stopped wait for later revisions, so what is new is written although it is the same.
-        is_written = await _write(store, key, there, mine, is_new=is_new, until=known.revision if is_new else 0)
-        count += is_written and not is_new
-        if is_new and key in lost and mine is not None and _is_missed(mine, there):
-            others.append(mine)
+        until = known.revision if is_new else 0
+        returned = await _restore_entry(store, key, present.get(key), former.get(key), is_new=is_new, until=until)
+        count += returned.count
+        if key in lost:
+            others += returned.others
     return Returned(count, others)
 
 
@@ -247,9 +246,9 @@ class StoreComparison:
             )  # fmt: skip
 
 
-async def _write(
+async def _restore_entry(
     store: ConsensusStore, key: str, there: Entry | None, mine: Entry | None, *, is_new: bool, until: int
-) -> bool:
+) -> Returned:
     """Write the value that an entry should have, unless it has it in a revision after `until`.
 
     Args:
@@ -259,24 +258,23 @@ async def _write(
         mine: the entry of the copy.
         is_new: whether the store has changed it since.
         until: the revision.
-
-    Returns:
-        Whether it was written.
     """
     while True:
         if is_new:
             value = _merge_entry(there, mine) if there is not None else None
         else:
             value = mine.value if mine is not None else None
-        if (there and there.value) == value and (there is None or there.revision > until):
-            return False
+        is_current = (there and there.value) == value and (there is None or there.revision > until)
         try:
-            await write_record(store, key, value if there else value or b"", there.revision if there else 0)
+            if not is_current:
+                await write_record(store, key, value if there else value or b"", there.revision if there else 0)
         except ConflictError:
             there = await store.get(key)
             is_new = True
         else:
-            return True
+            if is_new and mine is not None and _is_missed(mine, there):
+                return Returned(others=[mine])
+            return Returned(count=int(not is_current and not is_new))
 
 
 def _read_starts(entry: Entry | None) -> list[tuple[str, int]]:

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from app_framework.cluster.membership import lost_decisions
 from app_framework.cluster.membership.lost_decisions import STARTS, bring_back, merged_registry, note_start
 from app_framework.cluster.state.registry import KEY, UNTAGGED, Member, Registry
 from app_framework.cluster.store.snapshot import Snapshot
@@ -147,3 +148,17 @@ def test_a_lost_record_is_reported_only_if_people_had_decided_something_else(tmp
     lost = {"same": '{"settings":1,"owner":"a"}', "other": '{"settings":1,"owner":"a"}'}
     after = {"same": '{"settings":1,"owner":"b"}', "other": '{"settings":2,"owner":"a"}'}
     assert asyncio.run(restored(tmp_path, {}, lost, after)) == (after, {"other": lost["other"]})
+
+
+def test_a_write_during_the_restore_stays(tmp_path: Path, monkeypatch) -> None:
+    write_record = lost_decisions.write_record
+
+    async def write_after_a_client(store, key, value, revision):
+        if value == b"lost" and await store.get(key) is None:
+            await put(store, {key: "acknowledged"})
+        return await write_record(store, key, value, revision)
+
+    monkeypatch.setattr(lost_decisions, "write_record", write_after_a_client)
+    found, others = asyncio.run(restored(tmp_path, {}, {"name": "lost"}, {}))
+    assert found == {"name": "acknowledged"}
+    assert others == {"name": "lost"}
