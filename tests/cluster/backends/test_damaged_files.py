@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.cluster.backends.voter_files import read_voter_files
+from app_framework.cluster.backends.voter_files import VoterFiles, read_voter_files
 from app_framework.cluster.errors import ClusterDataError
 from app_framework.cluster.membership.conflicts import explain_conflicts
 from app_framework.cluster.membership.recovery import recover
+from app_framework.cluster.store.interface import Change
 from app_framework.cluster.store.jetstream import JetStreamConsensusStore
 from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.messaging.credentials import NatsCredentials
@@ -73,6 +74,32 @@ def test_the_command_that_a_lone_node_names_brings_its_metadata_back(kind: str, 
             assert await decided(nodes, "a") == b"users/1"
 
     simulate(main)
+
+
+def test_the_recovery_of_a_diverged_node_saves_entries_that_may_be_of_the_other_history(tmp_path, monkeypatch) -> None:
+    async def read_later_entry(*_):
+        return VoterFiles({"names.bob": Change("names.bob", b"users/2", 10**6)}, 10**6)
+
+    async def diverge() -> None:
+        async with world(tmp_path) as nodes:
+            await nodes.start("a", folder="cluster")
+            await asyncio.gather(nodes.start("b", "a"), nodes.start("c", "a"))
+            await nodes.until(lambda: nodes.voting() == 3)
+            await decide(nodes)
+            node = nodes.agents["a"]
+            node.session.known_metadata().save(node.folder.diverged_path)
+            (node.folder.path / "nats" / node.identity.servers[0].name).mkdir(parents=True)
+
+    async def check_names() -> None:
+        async with world(tmp_path) as nodes:
+            node = await nodes.start("a", folder="cluster")
+            assert [entry.key for entry in await node.session.registry_store.store.entries("names")] == ["names.ada"]
+
+    monkeypatch.setattr("app_framework.cluster.backends.voter_files.read_voter_files", read_later_entry)
+    simulate(diverge)
+    recover(tmp_path, "Cluster")
+    simulate(check_names)
+    assert (tmp_path / "conflicts" / "decisions.jsonl").read_text() == '{"key":"names.bob","value":"users/2"}\n'
 
 
 def test_a_node_without_its_identity_does_not_found_a_new_cluster_over_the_old_one(tmp_path: Path) -> None:

@@ -139,3 +139,16 @@ def test_a_node_that_still_reaches_a_silent_leader_waits_for_its_lease(tmp_path:
         await nodes.until(lambda: nodes.agree(3, active=2))
 
     run(tmp_path, scenario)
+
+
+def test_a_node_whose_copy_stalls_learns_the_members_with_the_next_heartbeats(tmp_path: Path) -> None:
+    async def scenario(nodes: World) -> None:
+        await nodes.trio()
+        await asyncio.sleep(2)  # only advances the virtual clock
+        follower = nodes.agents["b"]
+        follower.session.registry_store.follower.stop()
+        await nodes.agents["a"].deregister("c")
+        await asyncio.sleep(2)
+        assert [node.id for node in follower.view().nodes] == ["a", "b"]
+
+    run(tmp_path, scenario)

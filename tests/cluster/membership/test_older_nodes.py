@@ -7,15 +7,17 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, ClassVar
+from unittest import mock
 
 import pytest
 
 from app_framework import __version__
 from app_framework.cluster.errors import OlderNodeError
 from app_framework.cluster.membership.agent import ClusterAgent
-from app_framework.cluster.membership.older_nodes import listen_for_older_nodes
+from app_framework.cluster.membership.older_nodes import OlderNodeWatch, listen_for_older_nodes
 from app_framework.cluster.membership.releases import HEADER, OLDEST_PEER, MemberReleases
 from app_framework.cluster.membership.session import ClusterSession
+from app_framework.cluster.state.timings import ClusterRules
 from app_framework.messaging.bus import Message
 from tests.cluster.membership.scenario import run
 from tests.cluster.nodes import World, refused
@@ -214,3 +216,16 @@ def test_nodes_of_the_previous_release_are_peers(tmp_path: Path) -> None:
         assert nodes.stopped | nodes.failed == set()
 
     run(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(("heard", "gives_way"), [(["b"], True), (["b", "c"], False)])
+def test_half_of_the_votes_do_not_stop_an_older_node(heard: list[str], gives_way: bool) -> None:
+    status, calls, errors = mock.Mock(), mock.AsyncMock(), []
+    status.quorum().votes = dict.fromkeys("abcd", 1)
+    status.leader_id.return_value = None
+    status.election.state.term = 1
+    heartbeats = mock.Mock(listening_since_s=0, heard=lambda: heard)
+    clock = mock.Mock(monotonic_s=lambda: 60)
+    watch = OlderNodeWatch("a", status, heartbeats, calls, clock=clock, rules=ClusterRules(), give_way=errors.append)
+    asyncio.run(watch.refuse(mock.Mock(id="d", term=1, stopping=False), "0.9.0"))
+    assert (bool(errors), calls.call.called) == (gives_way, not gives_way)

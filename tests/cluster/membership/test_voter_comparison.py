@@ -15,6 +15,7 @@ from app_framework.cluster.store.records import change_record
 from app_framework.cluster.store.snapshot import Snapshot
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.testing.virtual_time import run_virtually
+from tests.cluster.membership.scenario import run
 
 
 def copy_of(store: LocalConsensusStore) -> Snapshot:
@@ -98,3 +99,19 @@ def test_comparisons_without_an_interruption_need_no_majority():
         await store.close()
 
     run_virtually(main)
+
+
+def test_a_node_that_has_started_uses_the_store_only_after_the_comparison(tmp_path):
+    async def scenario(nodes):
+        await nodes.trio()
+        for node in "abc":
+            await nodes.stop(node)
+        starting = asyncio.ensure_future(nodes.start("c"))
+        await nodes.until(lambda: "c" in nodes.agents and nodes.agents["c"].session is not None)
+        session = nodes.agents["c"].session
+        with pytest.raises(NoQuorumError, match="has not yet compared its decisions"):
+            await session.wait_for_comparison()
+        await asyncio.gather(starting, nodes.start("a"))
+        await session.wait_for_comparison()
+
+    run(tmp_path, scenario)

@@ -208,6 +208,13 @@ def test_the_creating_module_and_its_imports_may_override_dependencies(project: 
     assert serve(project, "/orders") == [200]
 
 
+def test_a_dynamic_import_belongs_to_the_module_that_runs_it(project: Project) -> None:
+    """The scan imports `a_tool` first, and that imports the others."""
+    web = f"{API}importlib.import_module('shop.setup')"
+    write(project, SCANNED, a_tool=USE_API, web=web, setup=USE_API + OVERRIDE)
+    assert serve(project, "/orders") == [200]
+
+
 SWITCHES = {
     "if": "if ON: import shop.debug",
     "relative": "if ON:\n    from . import debug",

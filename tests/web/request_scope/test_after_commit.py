@@ -316,3 +316,20 @@ def test_a_stop_waits_for_calls_that_outlast_their_request_or_logs_each(
         assert "write was interrupted" in interrupted
         assert "send was dropped" in dropped
         assert journal == ["stopped"]
+
+
+@component(scope="request")
+class Audit:
+    def __init__(self, journal: Journal) -> None:
+        self.journal = journal
+
+    @on_event
+    def note(self, event: Placed) -> None:
+        self.journal.append(f"audit {event.item}")
+
+
+def test_a_listener_of_the_request_hears_a_handler_that_has_only_the_events() -> None:
+    runner = ContextRunner(sources=[Mail, Audit, transaction, router]).override(Journal, journal := Journal())
+    with runner.only("web", "security").properties({"server.enabled": False}).run() as context:
+        assert Client(context).get("/without-components").json() == "done"
+    assert "audit tea" in journal
