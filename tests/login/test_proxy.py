@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import re
-import socket
-import subprocess
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import httpx
@@ -19,61 +16,17 @@ from app_framework.cli.program import program
 from app_framework.client import connect
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.login.autoconfigure import CompanyLoginAutoConfiguration, LoginAutoConfiguration
-from app_framework.messaging.server import free_port
 from app_framework.testing import ContextRunner
-from tests.acceptance.cluster import until
 from tests.chromium import chromium as chromium, needs_chromium, window
 from tests.login.fake_provider import FakeProvider, fake_provider
 from tests.login.openid_login import GROUPS, new_browser
+from tests.nginx import needs_nginx, run_nginx
 from tests.studio.actions.views import choose, save
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO, MODEL, ROWS
-from tests.tools import find_server
 
-NGINX = find_server("nginx")
-pytestmark = pytest.mark.skipif(NGINX is None, reason="needs nginx: apt-get install nginx-light")
+pytestmark = needs_nginx
 PREFIX = "/apps/shop"
-CONFIGURATION = """
-daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
-http {{
-  access_log off;
-  client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi; uwsgi_temp_path uwsgi;
-  scgi_temp_path scgi;
-  server {{
-    listen 127.0.0.1:{port};
-    location / {{ return 410; }}
-    location {prefix}/ {{
-      proxy_pass {node}/;
-      proxy_redirect off;
-      proxy_http_version 1.1;
-      proxy_set_header Host $http_host;
-      proxy_set_header Upgrade $http_upgrade;
-      proxy_set_header Connection $http_connection;
-      proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-      proxy_set_header X-Forwarded-Proto $scheme;
-      proxy_set_header X-Forwarded-Prefix {prefix};
-    }}
-  }}
-}}
-"""
-
-
-@contextmanager
-def nginx(folder: Path, node: str) -> Iterator[str]:
-    """Run a proxy that knows only the prefix, and yield the address of the node there."""
-    port = free_port()
-    (folder / "nginx.conf").write_text(CONFIGURATION.format(port=port, node=node, prefix=PREFIX))
-
-    def listens() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
-    with subprocess.Popen([str(NGINX), "-p", str(folder), "-c", "nginx.conf", "-e", "stderr"]) as process:
-        try:
-            until(listens, "nginx listens")
-            yield f"http://127.0.0.1:{port}{PREFIX}"
-        finally:
-            process.terminate()
 
 
 @pytest.fixture(scope="module")
@@ -98,7 +51,7 @@ def url(tmp_path_factory: pytest.TempPathFactory, provider: FakeProvider) -> Ite
     auto = [*AUTO, DocumentsAutoConfiguration, CompanyLoginAutoConfiguration, LoginAutoConfiguration]
     with (
         ContextRunner(auto).directory(folder).properties(provider.settings() | settings).run() as node,
-        nginx(folder, node.addresses["http"]) as address,
+        run_nginx(folder, PREFIX, node.addresses["http"]) as address,
     ):
         yield address
 

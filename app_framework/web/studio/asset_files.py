@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
@@ -32,3 +33,12 @@ def find_assets(folders: tuple[Path, ...]) -> Mapping[str, Path]:
                     "Put the assets of a starter into a subfolder with its name."
                 )
     return found
+
+
+@cache
+def digest_assets(folders: tuple[Path, ...]) -> str:
+    """Return a short text that changes with any of these files, and is the same on all nodes that have them."""
+    digest = hashlib.sha256()
+    for name, file in sorted(find_assets(folders).items()):
+        digest.update(f"{name}\0{hashlib.sha256(file.read_bytes()).hexdigest()}".encode())
+    return digest.hexdigest()[:12]

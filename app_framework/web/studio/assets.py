@@ -57,6 +57,8 @@ class Assets(StaticFiles):
         response = await super().get_response(path, scope)
         if isinstance(response, FileResponse) and (media_type := MEDIA_TYPES.get(Path(path).suffix.lower())):
             response.headers["content-type"] = media_type
+        # Otherwise a browser guesses from the age of a file how long it stays, and mixes two releases after an upgrade.
+        response.headers["Cache-Control"] = "no-cache"
         return response
 
 

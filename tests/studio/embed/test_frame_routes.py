@@ -1,12 +1,15 @@
 """The routes of embedded dashboards give a viewer only its dashboard, and the start refuses one that cannot work."""
 
 import json
+import re
 from urllib.parse import urlencode
 
 import pytest
 
 from app_framework.database import Database
+from app_framework.studio.pages import STATIC
 from app_framework.testing import Client
+from app_framework.web.studio.asset_files import digest_assets
 from tests.studio.embed.shops import CARDS, STAFF, VIEWS, issue_token, prepare
 
 SHOP = "https://*.shop.example"
@@ -46,6 +49,27 @@ def test_only_the_frame_may_be_embedded_and_only_files_are_public(node):
         assert anyone.get(f"/embed/{path}").status_code == 401
     assert anyone.post("/embed/cubes/sales/period", json={}).status_code == 401
     assert anyone.get("/embed/assets/%2e%2e/pages.py").status_code == 404
+
+
+def test_a_browser_keeps_only_files_whose_path_changes_with_their_content(node):
+    anyone, staff = Client(node), Client(node, token=STAFF)
+    paths = re.findall(r'(?:src|href)="([^"]+)"', anyone.get("/embed/frame").text)
+    assert {path.split("/")[3] for path in paths} == {digest_assets((STATIC,))}
+    assert anyone.get(paths[-1]).headers["cache-control"] == "max-age=31536000, immutable"
+    assert anyone.get("/embed/assets/0123456789ab/embed/frame.js").status_code == 404
+    for path in ("/embed/assets/embed/frame.js", "/assets/studio.js"):
+        response = staff.get(path)
+        unchanged = staff.get(path, headers={"If-None-Match": response.headers["etag"]})
+        assert (response.headers["cache-control"], unchanged.status_code) == ("no-cache", 304)
+
+
+def test_the_digest_depends_only_on_the_names_and_contents_of_files(tmp_path):
+    files = [("a.js", "1"), ("a.js", "1"), ("a.js", "2"), ("b.js", "1")]
+    for number, (name, content) in enumerate(files):
+        (tmp_path / str(number)).mkdir()
+        (tmp_path / str(number) / name).write_text(content)
+    first, *others = (digest_assets((tmp_path / str(number),)) for number in range(len(files)))
+    assert [digest == first for digest in others] == [True, False, False]
 
 
 @pytest.mark.promise

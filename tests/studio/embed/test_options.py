@@ -306,7 +306,7 @@ def test_a_dashboard_that_is_opened_during_a_restart_appears(chromium, site):
     errors = []
     with window(chromium, errors) as page:
         site.open(page)
-        paths = ["frame", "client.js", "assets/embed/frame.css", "dashboard?*", "cubes/*/overview*", "assets/plotly*"]
+        paths = ["frame", "client.js", "assets/*/embed/frame.css", "dashboard?*", "cubes/*/overview*", "assets/plotly*"]
         for path in [*(f"embed/{path}" for path in paths), "cubes/*/period*", "token?*"]:
             page.route(f"**/{path}", lambda route: route.fulfill(status=502, body="<h1>Bad Gateway</h1>"), times=1)
         frame = show(page, period={"range": None})
