@@ -40,8 +40,8 @@ def tables_behind(model: CubeModel, origins: Origins) -> set[str]:
 
 def unruled_cubes(
     model: CubeModel, hidden: Collection[str], others: Sequence[CubeModel], origins: Origins
-) -> Iterator[ModelProblem]:
-    """Yield a problem for each cube without rules that shows data of a cube with rules.
+) -> Iterator[tuple[str, ModelProblem]]:
+    """Yield the name of each cube without rules that shows data of a cube with rules, and its problem.
 
     Both may refer to a table that only describes their rows, such as a calendar, unless something in it is hidden.
 
@@ -68,7 +68,7 @@ def unruled_cubes(
                 f" {model.name!r} protect. Write rules for {other.name!r}. To show it to everybody with a login:"
                 f" {{cube: {other.name}, groups: '*'}}."
             )
-            yield ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
+            yield other.name, ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
 
 
 def list_looked_up(measures: Iterable[Measure]) -> set[str]:

@@ -442,3 +442,16 @@ security:
         with start(tmp_path, model).run():
             return
     assert f"cube 'other' has no rules, but it reaches {reached}," in start(tmp_path, model).fails().description
+
+
+def test_a_cube_without_rules_is_named_once_beside_several_with_rules(tmp_path: Path) -> None:
+    cube = '{dimensions: {Store: [store]}, measures: {n: {count: "*"}}}'
+    model = f"""
+server.enabled: false
+database.tables.visits: {{columns: {{store: text}}}}
+schemas: {{Shop: {{base: visits, cubes: {{a: {cube}, b: {cube}, open: {cube}}}}}}}
+security:
+  tokens: {{ana: {{token: ana-0123456789abcdef, roles: reader}}}}
+  cube-rules: [{{cube: a, groups: board}}, {{cube: b, groups: board}}]
+"""
+    assert start(tmp_path, model).fails().description.count("cube 'open' has no rules") == 1
