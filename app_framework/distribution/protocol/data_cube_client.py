@@ -393,4 +393,4 @@ class DataCubeClient:
 def _explain_error(error: MessengerError) -> str:
     if isinstance(error, DisconnectedError):
         return "this node is not connected"
-    return "it has no service for this request" if isinstance(error, NoRespondersError) else str(error)
+    return "it has stopped, or is not ready" if isinstance(error, NoRespondersError) else str(error)
