@@ -95,6 +95,8 @@ class Calendar:
         ]
         found = {*path, *(row_level for level in read for row_level in (level.of_rows if level.computed else (level,)))}
         clock = _choose_clock(way, found, moves) if in_time else ()
+        if not _decides_all(clock, found) and _are_computed_periods(found, path):
+            clock = ()  # a year above its months as texts would give all of them the same time
         rest = sorted({*found, *clock} - {*path}, key=lambda level: (level.ordinal, level.full_name))
         levels = (*path, *rest)
         grain = _choose_grain(levels, clock, path)
@@ -183,7 +185,7 @@ def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) ->
         return (time,)
     if dates:
         return (min(dates, key=lambda level: (not level.timed, level != way, level.full_name)),)
-    if way.day is None and way._unit and (first_days := _choose_first_days(levels)):
+    if way.day is None and any(level._unit for level in levels) and (first_days := _choose_first_days(levels)):
         return (first_days,)
     parts = find_civil_parts(sorted(levels, key=lambda level: level.full_name))
     is_enough = bool(parts) and all(level in parts or decides(parts, level) for level in levels)
@@ -216,14 +218,21 @@ def _choose_time(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> 
 
 
 def _choose_grain(levels: Sequence[Level], clock: Sequence[Level], path: Sequence[Level]) -> Grain:
-    way = path[-1]
     if clock:
-        if not all(level in clock or decides(clock, level) for level in levels):
+        if not _decides_all(clock, levels):
             return Grain.MEMBERS
         return Grain.TIMES if clock[-1].timed else Grain.DAYS
     if levels[0].day is None and all(level.role == "listed" for level in levels):
         return Grain.LISTED_PERIODS
+    return Grain.COMPUTED_PERIODS if _are_computed_periods(levels, path) else Grain.MEMBERS
+
+
+def _decides_all(clock: Sequence[Level], levels: Iterable[Level]) -> bool:
+    return all(level in clock or decides(clock, level) for level in levels)
+
+
+def _are_computed_periods(levels: Iterable[Level], path: Sequence[Level]) -> bool:
+    """Return whether expressions give all periods of a path, and their members of some levels."""
+    way = path[-1]
     has_length = way.day is None and way._length is not None and len(path) > way.ordinal
-    if has_length and all(level.of_day and not level.timed for level in levels):
-        return Grain.COMPUTED_PERIODS
-    return Grain.MEMBERS
+    return has_length and all(level.of_day and not level.timed for level in levels)

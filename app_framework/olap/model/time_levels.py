@@ -19,6 +19,14 @@ def is_truncated(level: Level) -> bool:
     return level.timed and level._grain.is_truncated
 
 
+def is_start(level: Level) -> bool:
+    """Return whether the members of a level are the times at which they begin, to which a period can be added.
+
+    A month before 29 February is not the last day of January.
+    """
+    return level.type.family in TIMES and not level._is_last_day
+
+
 def is_above(level: Level, other: Level) -> bool:
     """Return whether a level stands above another one in its hierarchy."""
     return place_of(level) == place_of(other) and level.ordinal < other.ordinal
@@ -94,7 +102,7 @@ def find_named_months(levels: Sequence[Level]) -> Mapping[str, Level]:
 
 def determines_time(path: Sequence[Level]) -> bool:
     """Return whether the time of a member of a path can be computed from the member itself."""
-    return path[-1].type.family in TIMES or path[-1] in find_civil_parts(path)[-1:]
+    return is_start(path[-1]) or path[-1] in find_civil_parts(path)[-1:]
 
 
 def find_length(level: Level) -> Period | None:
@@ -170,7 +178,7 @@ def follows(path: Sequence[Level], level: Level) -> bool:
 
 def divides(level: Level, way: Level) -> bool:
     """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
-    if (level.type.family not in TIMES and not level._grain.determines_date) or level == way:
+    if level == way or not (level.type.family in TIMES or level._grain.determines_date or level._names_period):
         return False
     if place_of(level) == place_of(way):
         return level.ordinal > way.ordinal

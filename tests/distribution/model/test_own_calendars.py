@@ -335,6 +335,7 @@ def test_a_strict_shift_counts_the_members_of_the_whole_with_a_hint(small):
         "year(day) * 100 + month(day)",
         "date_trunc('month', day)",
         "CAST(date_trunc('month', day) AS DATE)",
+        "last_day(day)",
     ],
 )
 def test_a_single_level_of_months_has_those_without_rows(tmp_path, month, finer):
