@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from datetime import timedelta
+from datetime import date, timedelta
 from functools import cache
 from pathlib import Path
 from random import Random
@@ -18,6 +18,8 @@ import yaml
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.testing import ContextRunner, CubeTester, DistributionTestHelper, verify
+from app_framework.verify import prove
+from app_framework.verify.proof import NoProofError
 from tests.engines.sample import AUTO
 from tests.examples import examples, sample
 from tests.verify.calendars import ALONG_TIME, BY_DATE, CALENDARS, DAYS, SPELLINGS, Spelling
@@ -231,3 +233,25 @@ def test_a_year_without_rows_has_the_balance_of_each_weekday(cubes: Cubes) -> No
     last = rows[2022, 3][0]
     assert last > 0
     assert rows[2023, 3] == [None, last, last]
+
+
+def open_two_shops() -> CubeTester:
+    days = [("2023-11-30", "a", 1), ("2024-02-15", "b", 8), ("2025-02-10", "b", 128)]
+    return CubeTester.of(
+        {"sales": [{"day": date.fromisoformat(day), "shop": shop, "amount": amount} for day, shop, amount in days]},
+        dimensions={"Time": {"date": "day", "levels": ["year", "month", "date"]}, "Shop": ["shop"]},
+        measures={"amount": {"sum": "amount"}, "recent": {"cumulative": "amount", "level": "month", "window": "P3M"}},
+        derive=False,
+    )
+
+
+def test_a_proof_ends_a_running_total_with_the_cell_if_no_member_has_a_value() -> None:
+    define = {"m": {"cumulative": "recent", "level": "shop"}}
+    with open_two_shops() as tester:
+        assert prove(tester.cube, CubeQuery(["m"], where={"shop": "a", "year": 2023}, define=define), {}).value == 1
+
+
+def test_a_proof_does_not_take_a_day_for_its_whole_month() -> None:
+    define = {"m": {"date_shift": "amount", "level": "month", "by": {"year": 1}}}
+    with open_two_shops() as tester, pytest.raises(NoProofError, match="single dates by members of month"):
+        prove(tester.cube, CubeQuery(["m"], where={"date": "2025-02-10"}, define=define), {})
