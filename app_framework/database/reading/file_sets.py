@@ -39,12 +39,12 @@ def file_parts(
     """
     for file in files:
         if written == "xlsx" and (settings.sheet == ALL_SHEETS or SHEET_SEPARATOR in settings.sheet):
-            from app_framework.database.parsing.spreadsheet import table_sheets  # it needs libraries for archives
+            from app_framework.database.parsing.spreadsheet import list_all_sheets  # it needs libraries for archives
 
             check_format(file.path, written, file.name)
             named = [*dict.fromkeys(settings.sheet.split(SHEET_SEPARATOR))]
             sheet_names = (
-                table_sheets(file.path, folder / "workbook.zip", file.name) if named == [ALL_SHEETS] else named
+                list_all_sheets(file.path, folder / "workbook.zip", file.name) if named == [ALL_SHEETS] else named
             )
             for sheet in sheet_names:
                 name = f"{file.name}, sheet {sheet!r}".removeprefix(", ")

@@ -18,6 +18,7 @@ import xlsxwriter
 from app_framework import open_cube
 from app_framework.cli.file_settings import read_settings
 from app_framework.database import Database
+from app_framework.database.loading.start_plan import RefusedStartError
 from app_framework.inference.files.data_files import open_tables
 from app_framework.inference.opened.headlines import HEADLINES
 from app_framework.inference.opened.warning_kinds import EFFECTS, ModelWarning
@@ -106,11 +107,15 @@ def test_files_sheets_pages_and_notebooks_have_the_same_warnings(
         assert list_headlines(capsys.readouterr().out) == headlines
 
 
-@pytest.mark.parametrize(
-    "lines",
-    [["Sales", HEADER], ["Sales"], [line.replace(",", ";") for line in export(3)]],
-    ids=["header", "title", "one column"],
-)
+def test_a_sheet_with_the_table_in_one_column_is_not_left_out(tmp_path: Path) -> None:
+    pasted = ["Sales", *(line.replace(",", ";") for line in export(3))]
+    write_workbook(tmp_path / "sales.xlsx", {"Jan": export(1), "Feb": export(2), "Mar": pasted, "Notes": ["a;b", "c"]})
+    with pytest.raises(RefusedStartError, match=r"sheet 'Mar' has its whole table in one column\. Split it .*Jan/Feb"):
+        open_folder(tmp_path, ["sheet=*"])
+    assert open_folder(tmp_path, ["sheet=Jan/Feb"]).warnings == []
+
+
+@pytest.mark.parametrize("lines", [["Sales", HEADER], ["Sales"]], ids=["header", "title"])
 def test_a_sheet_of_the_series_that_gives_no_rows_is_named(tmp_path: Path, lines: list[str]) -> None:
     sheets = {"Jan": ["Sales", *export(1)], "Feb": ["Sales", *export(2)], "Mar": lines, "Notes": ["Net"], "Sheet1": []}
     write_workbook(tmp_path / "sales.xlsx", sheets)
