@@ -19,7 +19,6 @@ from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.testing import ContextRunner, CubeTester, DistributionTestHelper, verify
 from app_framework.verify import prove
-from app_framework.verify.proof import NoProofError
 from tests.engines.sample import AUTO
 from tests.examples import examples, sample
 from tests.verify.calendars import ALONG_TIME, BY_DATE, CALENDARS, DAYS, SPELLINGS, Spelling
@@ -251,7 +250,8 @@ def test_a_proof_ends_a_running_total_with_the_cell_if_no_member_has_a_value() -
         assert prove(tester.cube, CubeQuery(["m"], where={"shop": "a", "year": 2023}, define=define), {}).value == 1
 
 
-def test_a_proof_does_not_take_a_day_for_its_whole_month() -> None:
-    define = {"m": {"date_shift": "amount", "level": "month", "by": {"year": 1}}}
-    with open_two_shops() as tester, pytest.raises(NoProofError, match="single dates by members of month"):
-        prove(tester.cube, CubeQuery(["m"], where={"date": "2025-02-10"}, define=define), {})
+@pytest.mark.parametrize(("day", "amount"), [("2024-12-10", None), ("2024-12-15", 8)])
+def test_a_proof_does_not_take_a_day_for_its_whole_month(day: str, amount: int | None) -> None:
+    define = {"m": {"date_shift": "amount", "level": "month", "by": {"month": 10}}}
+    with open_two_shops() as tester:
+        assert prove(tester.cube, CubeQuery(["m"], where={"date": day}, define=define), {}).value == amount

@@ -55,7 +55,8 @@ def world(spare_engines: EnginePool) -> Iterator[QueryNode]:
 def test_results_are_those_of_the_rows_of_all_nodes(world: QueryNode, questions: int) -> None:
     report = verify(world, seed=2, questions_max=questions)
     assert report.answers > questions / 2
-    assert report.not_checked == {}
+    # The naive statements cannot move single days beside some filters, on one node either.
+    assert [reason for reason in report.not_checked.values() if not reason.startswith("an earlier period")] == []
 
 
 def test_a_node_that_is_left_out_is_found(world: QueryNode, monkeypatch: pytest.MonkeyPatch) -> None:
