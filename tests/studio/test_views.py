@@ -136,3 +136,15 @@ def test_a_reload_does_not_hide_the_changes_of_a_colleague(tmp_path: Path, chrom
                 told.get_by_role("button", name="Open the latest version").click()
             expect(pivot.place("Rows")).to_contain_text("city")
             expect(button).to_be_disabled()
+
+
+def test_the_menus_cannot_be_clicked_before_their_script_has_come(tmp_path: Path, chromium: Browser) -> None:
+    with shop(tmp_path).run() as context, window(chromium) as page:
+        held: list[Route] = []
+        page.route("**/pivot/controls.js", lambda route: held.append(route))
+        page.goto(f"{context.addresses['http']}/studio/cubes/sales", wait_until="commit")
+        expect(Pivot(page, "").table.locator("tbody td").first).to_be_visible()
+        expect(page.get_by_role("button", name="Export")).to_be_disabled()
+        page.unroute("**/pivot/controls.js")  # which lets the request go on
+        choose(page, "Export", "Copy a data link")
+        expect(page.get_by_test_id("told")).to_contain_text("Data link copied")

@@ -131,6 +131,8 @@ export class Controls {
         tell("Link copied.");
       },
     };
+    // The table comes before this script, and a click would have been lost until now.
+    for (const button of document.querySelectorAll("button[data-act]:disabled")) button.disabled = false;
     document.addEventListener("click", async ({ target }) => {
       const button = target.closest?.("[data-act]");
       try {
