@@ -21,8 +21,9 @@ from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Any
 
+from app_framework.messaging.server import free_port
 from benchmarks.machine import read_processor_time_s
-from benchmarks.processes import ROOT, af, environment, free_port
+from benchmarks.processes import ROOT, af, environment
 from benchmarks.wire import Answer, KeepAlive, get, request
 
 SETTINGS = ("--server.access-log=false",)

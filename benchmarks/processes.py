@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -15,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
+from app_framework.messaging.server import free_port
 from benchmarks.wire import KeepAlive
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -85,13 +85,6 @@ def run_ms(command: Sequence[str]) -> float:
     # Without a pipe, a wait with a timeout looks for the end only every 50 ms.
     subprocess.run(command, check=True, cwd=ROOT, env=environment(), stdout=subprocess.PIPE, timeout=START_TIMEOUT_S)
     return (time.perf_counter() - started) * 1000
-
-
-def free_port() -> int:
-    """Return a port of the loopback address that nothing listens on."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 def _start(

@@ -14,11 +14,12 @@ import httpx
 import psycopg
 import pyarrow as pa
 
+from app_framework.messaging.server import free_port
 from benchmarks.answers import ARROW, CELLS, receive
 from benchmarks.comparison import Case, Target
 from benchmarks.facts import Ground
 from benchmarks.machine import resident_memory_mb
-from benchmarks.processes import Served, free_port
+from benchmarks.processes import Served
 from benchmarks.trials import Bound, Figure, Tell
 
 ASKED = 10

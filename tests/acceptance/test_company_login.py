@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,6 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect, sync_playwright
 
+from app_framework.messaging.server import free_port
 from tests.acceptance.cluster import ClusterNode
 from tests.chromium import FLAGS, PATH, needs_chromium
 
@@ -26,12 +26,6 @@ security:
   users: {{rescue: {{password: a password for emergencies, roles: admin}}}}
   oidc: {{issuer: "{issuer}", client-id: shop, client-secret: "a+secret%of/the=test", name-claim: sub}}
 """
-
-
-def free_port() -> int:
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        return int(found.getsockname()[1])
 
 
 @pytest.fixture

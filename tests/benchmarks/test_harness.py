@@ -11,6 +11,7 @@ from urllib.request import urlopen
 import pytest
 
 from benchmarks.__main__ import main
+from benchmarks.cluster_nodes import ClusterNode
 from benchmarks.comparison import OURS, Case, Line, Samples, Target, measure
 from benchmarks.processes import python, served
 from benchmarks.report import Page, format_rows, select_headlines
@@ -99,6 +100,11 @@ def test_the_page_begins_with_the_headline_figures() -> None:
 def test_every_benchmark_and_section_has_a_name_of_its_own() -> None:
     names = [name for section in (*SECTIONS, ON_REQUEST) for name in (section.name, *section.benchmarks)]
     assert len(set(names)) == len(names)
+
+
+def test_nodes_that_have_not_started_have_different_ports(tmp_path: Path) -> None:
+    """The system may give a closed port out again, and among so many it nearly always does."""
+    assert len({ClusterNode(tmp_path, f"node{number}").port for number in range(250)}) == 250
 
 
 def test_a_server_ends_with_its_block() -> None:

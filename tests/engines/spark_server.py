@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from benchmarks.processes import free_port
+from app_framework.messaging.server import free_port
 
 SPARK = Path(__file__).parents[2] / ".make/spark"
 MISSING = "needs Spark: make .make/spark"

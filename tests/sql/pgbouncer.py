@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from app_framework.messaging.server import free_port
 from app_framework.sql.database import read_address
 from tests.tools import find_server
 
@@ -22,8 +23,7 @@ def run_pgbouncer(address: str, driver: str = "psycopg") -> Iterator[str]:
     if program is None:
         pytest.skip("needs PgBouncer: apt-get install pgbouncer")
     url = read_address(address)
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_port()
     with tempfile.TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)
         server = (

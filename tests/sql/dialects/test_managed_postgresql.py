@@ -20,6 +20,7 @@ from sqlalchemy import column, make_url, select, table, text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
 
+from app_framework.messaging.server import free_port
 from app_framework.sql import TransactionError, transaction
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.errors import UnreachableDatabaseError
@@ -50,9 +51,7 @@ def pooler(postgres_address: str) -> Iterator[Pooler]:
         pytest.skip("needs PgBouncer: apt-get install pgbouncer")
     url = make_url(postgres_address)
     host = url.host or url.query["host"]
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+    port = free_port()
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         authority = Certificates.made(folder).authority
