@@ -7,7 +7,7 @@ import re
 import zipfile
 from array import array
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
@@ -20,6 +20,7 @@ from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
 from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.notation import ERROR_WORDS, NULL_WORDS, kind_of
+from app_framework.database.parsing.pasted_rows import has_pasted_rows
 from app_framework.database.parsing.workbook_archive import Area, check_archive, is_archive, packed_again, sheet_details
 from app_framework.errors import near_matches
 
@@ -187,19 +188,15 @@ def list_all_sheets(path: Path, copy: Path, file: str) -> list[str]:
         if len(names := _names(book)) == 1:
             return names
         tables = {sheet.name: _read_wide_rows(sheet)[:1] for sheet in _find_table_sheets(book)}
-        headers = {tuple(str(cell).strip() for cell in row) for rows in tables.values() for row in rows}
+        headers = [[*map(str, row)] for rows in tables.values() for row in rows]
         for name in (name for name in names if name not in tables):
-            if _has_pasted_table(book.get_sheet_by_name(name), headers):
+            sheet = book.get_sheet_by_name(name)
+            cells = (str(cell) for row in sheet.iter_rows() for cell in row if cell != "")
+            if sheet.start is not None and has_pasted_rows(cells, headers):
                 reason = f"sheet {name!r} has its whole table in one column"
                 others = setting("sheet", SHEET_SEPARATOR.join(tables))
                 raise FileRefusedError(reason, file=file, advice=f"Split it with Text to Columns, or set {others}")
         return [*tables]
-
-
-def _has_pasted_table(sheet: CalamineSheet, headers: Collection[tuple[str, ...]]) -> bool:
-    """Return whether a single cell has one of some headers, and a value follows it."""
-    cells = [str(cell) for row in sheet.iter_rows() for cell in row if cell != ""] if sheet.start is not None else []
-    return any(tuple(name.strip(' "') for name in re.split(r"[,;|\t]", cell)) in headers for cell in cells[:-1])
 
 
 def list_other_sheets(path: Path, copy: Path, file: str) -> dict[str, bool]:

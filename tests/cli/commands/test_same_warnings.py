@@ -7,6 +7,7 @@ import random
 import re
 import shlex
 from collections.abc import Callable
+from contextlib import nullcontext
 from datetime import date, timedelta
 from itertools import accumulate, pairwise
 from pathlib import Path
@@ -113,6 +114,28 @@ def test_a_sheet_with_the_table_in_one_column_is_not_left_out(tmp_path: Path) ->
     with pytest.raises(RefusedStartError, match=r"sheet 'Mar' has its whole table in one column\. Split it .*Jan/Feb"):
         open_folder(tmp_path, ["sheet=*"])
     assert open_folder(tmp_path, ["sheet=Jan/Feb"]).warnings == []
+
+
+PASTED = {
+    "other case": ["\ufeffDay;Region;Amount", "2024-03-01;north;5"],
+    "other order": ['"amount"|"day"', "5|2024-03-01"],
+    "more columns": ["day;region;amount;tip;", "2024-03-01;north;5;1;"],
+    "one cell": ['"day\tregion\tamount\n2024-03-01\tnorth\t5"'],
+    "no header": ['2024-03-01;"north; east";5', "2024-03-02;south;7"],
+    "only texts": ["day;region", "Monday;north", "Tuesday;south"],
+}
+NOTES = {
+    "list of columns": ["Columns", "day; region; amount", "In EUR; net; rounded"],
+    "dates": ["Sales", "Printed; 2024-04-01", "Checked; 2024-04-02"],
+}
+
+
+@pytest.mark.parametrize("name", [*PASTED, *NOTES])
+def test_pasted_rows_are_told_from_notes(tmp_path: Path, name: str) -> None:
+    table = ["day,region,amount", "2024-01-01,north,1", "2024-01-02,south,2"]
+    write_workbook(tmp_path / "sales.xlsx", {"Jan": table, "Other": (PASTED | NOTES)[name]})
+    with pytest.raises(RefusedStartError, match="in one column") if name in PASTED else nullcontext():
+        open_folder(tmp_path, ["sheet=*"])
 
 
 @pytest.mark.parametrize("lines", [["Sales", HEADER], ["Sales"]], ids=["header", "title"])
