@@ -15,6 +15,7 @@ from app_framework.olap.model.time_levels import (
     decides,
     find_civil_parts,
     follows,
+    has_one_length,
     is_date,
     is_in_calendar,
     is_truncated,
@@ -233,6 +234,4 @@ def _decides_all(clock: Sequence[Level], levels: Iterable[Level]) -> bool:
 
 def _are_computed_periods(levels: Iterable[Level], path: Sequence[Level]) -> bool:
     """Return whether expressions give all periods of a path, and their members of some levels."""
-    way = path[-1]
-    has_length = way.day is None and way._length is not None and len(path) > way.ordinal
-    return has_length and all(level.of_day and not level.timed for level in levels)
+    return has_one_length(path) and all(level.of_day and not level.timed for level in levels)

@@ -139,13 +139,19 @@ def is_placed(path: Sequence[Level]) -> bool:
     """Return whether each member of a path is one period of a calendar. A month is not without its year."""
     top = path[0]
     way = path[-1]
-    if not way.date or determines_time(path) or list_from_day(path):
+    if not way.date or way._names_period or determines_time(path) or list_from_day(path):
         return bool(way.date)
     comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
     # A level that is alone in its hierarchy, such as the weekday of a calendar table, may come again as well.
     # A level with a known length does not.
     is_step = len(path) > 1 or find_length(way) is not None or (way.day is not None and is_above(way, way.day))
     return not top.ordinal and not comes_again and is_step
+
+
+def has_one_length(path: Sequence[Level]) -> bool:
+    """Return whether the members of a path are computed periods of one length, without a level of the date."""
+    way = path[-1]
+    return way.day is None and way._length is not None and (way._names_period or len(path) > way.ordinal)
 
 
 def decides(path: Sequence[Level], level: Level) -> bool:
@@ -183,6 +189,14 @@ def divides(level: Level, way: Level) -> bool:
     if place_of(level) == place_of(way):
         return level.ordinal > way.ordinal
     return level.date != "" and level.date == way.date and not decides((way,), level)
+
+
+def is_counted_within(level: Level, way: Level) -> bool:
+    """Return whether a finer level has the same number of members in each period of another one, but never the same.
+
+    No other year has 2024-03, but each has a third month.
+    """
+    return is_above(way, level) and level._names_period
 
 
 def order_in_time(level: Level, path: Sequence[Level] = ()) -> LevelOrder:

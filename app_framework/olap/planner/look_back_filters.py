@@ -11,7 +11,7 @@ from datetime import date, timedelta
 
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
-from app_framework.olap.model.calendar import TimeWindow
+from app_framework.olap.model.calendar import TIMES, TimeWindow
 from app_framework.olap.model.dimension import Condition, Level, Predicate, read_by
 from app_framework.olap.model.time_levels import decides, divides, is_placed
 from app_framework.olap.query import Between, In
@@ -66,6 +66,8 @@ def _find_dates_below(condition: Condition, walk: Walk) -> Between | None:
     """Return the dates that a filter on a level below that of a measure selects, None for other filters."""
     if not isinstance(condition, Predicate) or not divides(condition.level, walk.level):
         return None
+    if condition.level._names_period and condition.level.type.family not in TIMES:
+        return None  # texts such as 03/2024 are not in the order of time
     dates = condition.filter
     if isinstance(dates, In) and dates.members and None not in dates.members:
         ordered = sorted(dates.members)  # type: ignore[type-var]  # all are dates, or all are times

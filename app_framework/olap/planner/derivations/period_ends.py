@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from app_framework.database.model.datatype import BIGINT
+from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import (
     AtEnd,
@@ -28,10 +29,17 @@ from app_framework.olap.model.cube_model import (
     uses_of,
 )
 from app_framework.olap.model.dimension import Level, place_of, read_by
-from app_framework.olap.model.time_levels import decides, holds_along, is_above, is_in_calendar
+from app_framework.olap.model.time_levels import decides, divides, holds_along, is_above, is_in_calendar
 from app_framework.olap.planner.cuboids import ROWS, lifted_hierarchies, target
 from app_framework.olap.planner.derivations.cells_without_rows import mask_window
-from app_framework.olap.planner.derivations.demand import Demand, Derivation, LastMembers, Read, find_valued
+from app_framework.olap.planner.derivations.demand import (
+    Demand,
+    Derivation,
+    LastMembers,
+    Read,
+    find_valued,
+    write_is_grouping,
+)
 from app_framework.olap.planner.derivations.ignored_filters import find_left_filters
 from app_framework.olap.planner.derivations.own_calendars import OwnLevels, mask_foreign_cells
 from app_framework.olap.planner.running_totals import is_running_total
@@ -87,6 +95,24 @@ def _mark_valued_in_any(demand: Demand, name: str) -> tuple[Demand, str]:
         filtered = replace(measure, name=marked, type=BIGINT, calculation=replace(measure.calculation, of=of))
         return demand.with_derived(filtered), marked
     return demand, name
+
+
+def empty_cells_within_one_period(demand: Demand, closing: Closing) -> Derivation | None:
+    """Give no opening balance to cells whose members no earlier period has, such as a date. None if there are none.
+
+    A running total would find the date all the same, and return its own value.
+    """
+    if not closing.before or demand.measure._is_final or not _reads_other_days(demand, closing.of):
+        return None
+    way = closing.level
+    own = {key for key in demand.cuboid.keys if divides(key.level, way) and decides((key.level,), way)}
+    empty = {one for one in demand.groupings if any(key in own for _, key in demand.cuboid.shown(one))}
+    if not empty:
+        return None
+    balance = demand.copy_measure(f"#before {demand.name}", is_final=True)
+    sql = f"CASE WHEN NOT {write_is_grouping(empty)} THEN {quote(balance.name)} END"
+    read = Read(demand.view, balance.name, demand.groupings)
+    return demand.with_derived(balance).compute_by_formula(sql, [balance.name], read)
 
 
 def read_balance(demand: Demand, closing: Closing) -> Derivation:
