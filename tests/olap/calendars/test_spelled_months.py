@@ -7,6 +7,7 @@ import pytest
 
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.testing import CubeTester
+from app_framework.verify.proof import NoProofError, prove
 
 DAYS = ["2023-11-30", "2024-01-15", "2024-01-31", "2024-02-15", "2024-04-30", "2024-05-02", "2024-07-15", "2025-02-10"]
 ROWS = [{"day": date.fromisoformat(day), "shop": i % 2, "amount": 2**i} for i, day in enumerate(DAYS)]
@@ -110,3 +111,88 @@ def test_siblings_along_last_days_are_those_along_first_days(window, below):
         open_cube({"month": "last_day(day)"} | below) as last,
     ):
         assert read_values(last, siblings, ["month"]) == read_values(first, siblings, ["month"])
+
+
+NESTED = {
+    "run": MEASURES["so far"],
+    "ago": MEASURES["month before"],
+    "best": {"per": ["month"], "aggregate": "max", "of": "amount"},
+}
+NAMES = {"text": "strftime(day, '%m/%Y')", "first day": SPELLINGS["first day"], "last day": SPELLINGS["last day"]}
+FISCAL_YEAR = "year(day + INTERVAL 9 MONTH)"
+
+
+def read_by_amount(tester, measure, levels, **options):
+    """Return the values of the cells with rows, in the order of their amounts, which is that of time."""
+    query = CubeQuery(["amount", "m"], levels, define=NESTED | {"m": measure}, **options)
+    return [row[-1] for row in sorted(tester.cube.query_sync(query).rows, key=lambda row: row[-2])]
+
+
+@pytest.mark.parametrize("below", [{}, pytest.param({"date": "day"}, marks=pytest.mark.slow)], ids=["monthly", "daily"])
+def test_a_month_that_names_its_year_needs_no_year_beside_it(below):
+    with open_cube({"year": "year(day)", "month": NAMES["text"]} | below) as tester:
+        assert read_by_amount(tester, NESTED["run"], ["month"]) == [1, 7, 15, 31, 63, 127, 255]
+        assert read_by_amount(tester, NESTED["run"], ["month"], where={"year": 2025}) == [255]
+        of_earlier = {"cumulative": "ago", "level": "month"}
+        assert read_by_amount(tester, of_earlier, ["month"]) == [None, 1, 7, 15, 31, 63, 127]
+        assert len(read_values(tester, NESTED["run"], ["month"], all_members=["month"])) == 16
+
+
+def test_a_filter_on_months_as_texts_is_no_range_of_dates():
+    with open_cube({"year": "year(day)", "month": NAMES["text"]}) as tester:
+        along_years = {"cumulative": "amount", "level": "year"}
+        assert read_values(tester, along_years, [], where={"month": ["11/2023", "02/2024"]}) == [9]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("month", [*NAMES.values(), "month(day + INTERVAL 9 MONTH)"])
+def test_a_fiscal_year_earlier_has_the_same_months(month):
+    def shift(name):
+        return {"date_shift": name, "level": "year", "by": "P1Y"}
+
+    with open_cube({"year": FISCAL_YEAR, "month": month}) as tester:
+        assert read_by_amount(tester, shift("amount"), ["year", "month"]) == [None] * 6 + [8]
+        assert read_by_amount(tester, shift("run"), ["year", "month"]) == [None] * 6 + [15]
+        assert read_by_amount(tester, shift("run"), ["year"]) == [None, 15]
+        assert read_by_amount(tester, shift("best"), ["year"]) == [None, 8]
+
+
+@pytest.mark.slow
+def test_a_fiscal_year_that_cuts_weeks_is_not_moved():
+    with open_cube({"year": FISCAL_YEAR, "week": "date_trunc('week', day)"}) as tester:
+        assert "add the date itself" in read_values(tester, BELOW_YEARS["along years"], ["year", "week"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("month", [*NAMES.values(), "monthname(day)"])
+def test_years_read_the_months_of_the_year_before(month):
+    with open_cube({"year": "year(day)", "month": month}) as tester:
+        for name, expected in {"run": [None, 1, 127], "best": [None, 1, 64]}.items():
+            earlier = {"date_shift": name, "level": "year", "by": "P1Y"}
+            assert read_by_amount(tester, earlier, ["year"]) == expected
+
+
+@pytest.mark.parametrize(("finest", "way"), [("day", "month"), (NAMES["text"], "year")], ids=["dates", "months"])
+def test_an_opening_balance_does_not_include_its_own_cell(finest, way):
+    upper = {"year": "year(day)"} | ({"month": "month(day)"} if way == "month" else {})
+    with open_cube(upper | {"finest": finest}) as tester:
+        define = {"run": {"cumulative": "amount", "level": "finest"}, "m": {"opening": "run", "level": way}}
+        result = tester.cube.query_sync(CubeQuery(["m"], [*upper, "finest"], define=define, totals="all"))
+        values = [(bits, row[-1]) for bits, row in zip(result.grouping, result.rows, strict=True)]
+        assert {value for bits, value in values if not bits} == {None}
+        assert 127 in {value for bits, value in values if bits}
+
+
+@pytest.mark.slow
+def test_a_shift_inside_at_is_null_also_in_a_proof():
+    with open_cube({"year": "year(day)", "month": NAMES["text"], "date": "day"}) as tester:
+        query = CubeQuery(["m"], ["month"], define=NESTED | {"m": {"at": "ago", "members": {"year": 2024}}})
+        assert prove(tester.cube, query, {"month": "02/2024"}).value is None
+
+
+@pytest.mark.slow
+def test_a_shift_by_a_fraction_of_a_month_is_not_called_wrong():
+    with open_cube({"year": "year(day)", "month": NAMES["first day"]}) as tester:
+        query = CubeQuery(["m"], define={"m": {"date_shift": "amount", "level": "month", "by": "P7D"}})
+        with pytest.raises(NoProofError, match="not a whole number"):
+            prove(tester.cube, query, {})
