@@ -192,7 +192,7 @@ def divides(level: Level, way: Level) -> bool:
 
 
 def is_counted_within(level: Level, way: Level) -> bool:
-    """Return whether a finer level has the same number of members in each period of another one, but never the same.
+    """Return whether the members of a finer level never repeat, so that only their position in a period can match.
 
     No other year has 2024-03, but each has a third month.
     """
