@@ -10,7 +10,7 @@
 Names are imported when they are first used, so that a command which needs none of them starts at once.
 """
 
-__version__ = "0.11.0"
+__version__ = "0.12.0"
 
 # This module imports nothing, not even `typing`: until `af` has replaced Python's handler, Ctrl+C prints a traceback.
 TYPE_CHECKING = False
