@@ -16,8 +16,6 @@ class Feature(StrEnum):
     """A feature of a node. Nodes send the values to each other, so they never change."""
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables
-    # Nothing asks for this one any more. Release 0.10 still does, and would take a node without it for one of 0.9.
-    EXACT_APPROVALS = "exact-approvals"
 
 
 OF_STARTERS = frozenset({Feature.DOCUMENTS})

@@ -11,8 +11,9 @@ import pytest
 from tests.new_environment import NewEnvironment
 
 ROOT = Path(__file__).parents[2]
-PREVIOUS = "4b2e92fd"
+PREVIOUS = "40bb1237"
 OLDER = (
+    "4b2e92fd",
     "d19ceeda",
     "15a6fd36",
     "1df27f17",

@@ -7,7 +7,7 @@ from pathlib import Path
 from packaging.version import Version
 
 RELEASES = sorted(
-    (surface.parent for surface in Path(__file__).parent.glob("*/surface.json")),
+    (archive.parent for archive in Path(__file__).parent.glob("*/one.tar.xz")),
     key=lambda folder: Version(folder.name),
     reverse=True,
 )

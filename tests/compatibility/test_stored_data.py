@@ -21,6 +21,7 @@ import pytest
 from click.testing import CliRunner
 
 from app_framework.cli.program import program
+from app_framework.cluster.membership.releases import OLDEST_PEER
 from tests.acceptance.cluster import until
 from tests.acceptance.processes import AF, clean_environ
 from tests.compatibility.releases import list_releases
@@ -36,8 +37,12 @@ WITH_RENAMES = list_releases("0.8.0", "0.8.0")
 """These also store renames, digests of loaded files, and one log with all scenarios."""
 WITH_FORMER_NAMES = list_releases("0.9.0", "0.9.0")
 """These store former names, the file of each row, keys by user, accepted warnings, and the records for approvals."""
-WITH_TOKENS = list_releases("0.10.0")
+WITH_TOKENS = list_releases("0.10.0", "0.10.0")
 """These store tokens of branches and viewers, markers of settlements, rounds of subscriptions and ids of warnings."""
+WITH_HOLDS = list_releases("0.11.0")
+"""These store dashboards as objects, cursors with a start, unpadded copies, and the hold of a backup that died."""
+WITHOUT_VIEWS = WITH_HOLDS + WITH_TOKENS
+"""The releases whose opened files have corrections, but no saved views."""
 
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
@@ -173,7 +178,7 @@ def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path,
 
 
 with_opened_files = pytest.mark.parametrize(
-    "release", WITH_TOKENS + WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name
+    "release", WITHOUT_VIEWS + WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name
 )
 
 
@@ -194,14 +199,14 @@ def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_p
     digest = hashlib.sha256(repr([str((folder / name).resolve()) for name in files]).encode()).hexdigest()
     views = tmp_path / "state" / "app-framework" / "views" / f"{digest[:32]}.json"
     views.parent.mkdir(parents=True)
-    if release not in WITH_TOKENS:
+    if release not in WITHOUT_VIEWS:
         shutil.copy(folder / "views-of-af-open.json", views)
     if corrections.exists():
         shutil.copy(corrections, views.with_suffix(".model.json"))
     (folder / "application.yml").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with started({"": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
-        if release not in WITH_TOKENS:
+        if release not in WITHOUT_VIEWS:
             names = [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()]
             assert names == ["Dateien" if release in WITH_FORMER_NAMES else "Umsätze"]
         if corrections.exists():
@@ -279,6 +284,21 @@ def test_three_nodes_decide_approvals_and_know_keys_and_receipts(release: Path, 
 
 
 with_tokens = pytest.mark.parametrize("release", WITH_TOKENS, indirect=True, ids=lambda path: path.name)
+with_tokens_or_holds = pytest.mark.parametrize(
+    "release", WITH_HOLDS + WITH_TOKENS, indirect=True, ids=lambda path: path.name
+)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_HOLDS, indirect=True, ids=lambda path: path.name)
+def test_the_named_application_its_dashboard_and_its_cursors_are_known(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
+    with started({"": folder}, "run", "--server.port=0") as urls:
+        assert wrong_answers(folder, urls) == []
+
+
+def test_the_previous_release_is_recorded() -> None:
+    assert any(release.name.startswith(f"{OLDEST_PEER}.") for release in list_releases()[:2])
 
 
 @pytest.mark.processes
@@ -299,7 +319,7 @@ def test_a_former_name_from_a_list_is_refused_after_its_setting_was_removed(rele
 
 
 @pytest.mark.processes
-@with_tokens
+@with_tokens_or_holds
 def test_followed_tables_have_their_rows_while_their_source_is_away(release: Path, tmp_path: Path) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "followed"
     with started({"": folder}, "run", "--server.port=0") as urls:
@@ -307,9 +327,9 @@ def test_followed_tables_have_their_rows_while_their_source_is_away(release: Pat
 
 
 @pytest.mark.acceptance
-@with_tokens
+@with_tokens_or_holds
 @pytest.mark.parametrize("origin", ["archived", "restored"])
-def test_three_nodes_accept_the_tokens_of_scenarios_and_viewers(release: Path, tmp_path: Path, origin: str) -> None:
+def test_three_nodes_accept_their_tokens_and_go_on_after_a_hold(release: Path, tmp_path: Path, origin: str) -> None:
     """The restored nodes have only the backup of the log and of the documents."""
     stored = unpacked(release / "three.tar.xz", tmp_path)
     folders = {name: stored / name for name in NODES}

@@ -10,7 +10,7 @@ from functools import lru_cache
 
 from app_framework._internal.features import OF_STARTERS, Feature
 
-OLDEST_PEER = "0.10"
+OLDEST_PEER = "0.11"
 """The previous release. A node shares its cluster with no older one; see `older_nodes`."""
 HEADER = "Release"
 WITHOUT_HEADER = "0.1"
@@ -108,7 +108,7 @@ def read_version(headers: Mapping[str, str]) -> str:
 def is_too_old(version: str) -> bool:
     """Return whether a version is older than the previous release.
 
-    >>> [is_too_old(version) for version in ("0.9.12", "0.10.0rc1", "0.11.0", "1.0")]
+    >>> [is_too_old(version) for version in ("0.10.12", "0.11.0rc1", "0.12.0", "1.0")]
     [True, False, False, False]
     """
     theirs, oldest = ([*map(int, re.findall(r"[0-9]{1,9}", text)[:2])] for text in (version, OLDEST_PEER))

@@ -102,7 +102,7 @@ def test_the_oldest_peer_is_the_previous_release() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "shows_it"), [("0.9.0", True), ("0.9.0", False), ("0.1", False)])
+@pytest.mark.parametrize(("version", "shows_it"), [("0.10.0", True), ("0.10.0", False), ("0.1", False)])
 def test_a_node_does_not_join_an_older_cluster(version: str, shows_it: bool, tmp_path: Path) -> None:
     async def scenario(nodes: World) -> None:
         a = await start_earlier(nodes, version, "a", shows_it=shows_it)
@@ -111,7 +111,7 @@ def test_a_node_does_not_join_an_older_cluster(version: str, shows_it: bool, tmp
         epoch = a.epoch
         error = await refused(nodes.start("new", "a"))
         assert isinstance(error, OlderNodeError)
-        assert f"runs release {version}, and nodes of {__version__} work only with those of 0.10 or later" in str(error)
+        assert f"runs release {version}, and nodes of {__version__} work only with those of 0.11 or later" in str(error)
         assert STEPS in str(error)
         await nodes.until(lambda: nodes.agree(2))
         assert (a.view().place, nodes.stopped) == ("sqlite", set()), "a third voter would have moved the decisions"
@@ -123,7 +123,7 @@ def test_a_node_does_not_join_an_older_cluster(version: str, shows_it: bool, tmp
 
 def test_an_invitation_of_an_older_cluster_is_refused(tmp_path: Path) -> None:
     async def scenario(nodes: World) -> None:
-        a, new = await start_earlier(nodes, "0.9.0", "a", shows_it=True), await nodes.start("new")
+        a, new = await start_earlier(nodes, "0.10.0", "a", shows_it=True), await nodes.start("new")
         assert STEPS in str(await refused(a.register(nodes.url("new"))))
         assert (statuses(a), statuses(new)) == ({"a": "ACTIVE"}, {"new": "ACTIVE"})
 
@@ -134,14 +134,14 @@ def test_an_invitation_of_an_older_cluster_is_refused(tmp_path: Path) -> None:
 def test_an_older_node_that_joins_is_stopped_and_deregistered(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async def scenario(nodes: World) -> None:
         a = await nodes.start("a")
-        await start_earlier(nodes, "0.9.0", "old", "a")
+        await start_earlier(nodes, "0.10.0", "old", "a")
         assert (nodes.stopped, nodes.failed, statuses(a)) == ({"old"}, set(), {"a": "ACTIVE"})
         await nodes.stop("old")
         await nodes.start("old", "a")
         await nodes.until(lambda: nodes.agree(2), "it joins after its upgrade")
 
     run(tmp_path, scenario)
-    assert "node 'old' cannot join: it runs release 0.9.0" in caplog.text
+    assert "node 'old' cannot join: it runs release 0.10.0" in caplog.text
     assert STEPS in caplog.text
 
 
@@ -152,15 +152,15 @@ def test_an_older_member_that_returns_is_stopped(tmp_path: Path, caplog: pytest.
         await nodes.stop("c")
         a = nodes.agents["a"]
         await nodes.until(lambda: statuses(a)["c"] == "INACTIVE")
-        await start_earlier(nodes, "0.9.0", "c", "a")
+        await start_earlier(nodes, "0.10.0", "c", "a")
         assert (nodes.stopped, nodes.failed) == ({"c"}, set())
-        assert {each.id: (each.status, each.version) for each in a.view().nodes}["c"] == ("INACTIVE", "0.9.0")
+        assert {each.id: (each.status, each.version) for each in a.view().nodes}["c"] == ("INACTIVE", "0.10.0")
         await nodes.stop("c")
         await nodes.start("c", "a")
         await nodes.until(lambda: nodes.agree(3), "it is back after its upgrade")
 
     run(tmp_path, scenario)
-    assert caplog.text.count("node 'c' cannot join: it runs release 0.9.0") == 2, "each running node says it once"
+    assert caplog.text.count("node 'c' cannot join: it runs release 0.10.0") == 2, "each running node says it once"
 
 
 @pytest.mark.slow
@@ -168,12 +168,12 @@ def test_a_member_that_skips_a_release_waits_until_all_others_have_stopped(tmp_p
     """Then the cluster is upgraded in one step, also while a member is not back yet."""
 
     async def scenario(nodes: World) -> None:
-        await start_earlier_trio(nodes, "0.9.0")
+        await start_earlier_trio(nodes, "0.10.0")
         await nodes.stop("c")
         await nodes.until(lambda: nodes.agree(3, active=2))
         epoch = nodes.agents["a"].epoch
         error = await refused(nodes.start("c"))
-        assert f"node 'c' cannot join: node 'a' runs release 0.9.0, and nodes of {__version__}" in str(error)
+        assert f"node 'c' cannot join: node 'a' runs release 0.10.0, and nodes of {__version__}" in str(error)
         assert (nodes.agents["a"].epoch, nodes.stopped) == (epoch, set())
         await nodes.stop("a")
         await nodes.stop("b")
@@ -187,14 +187,14 @@ def test_a_member_that_skips_a_release_waits_until_all_others_have_stopped(tmp_p
 @pytest.mark.slow
 def test_a_running_node_gives_way_to_an_older_cluster(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async def scenario(nodes: World) -> None:
-        await start_earlier_trio(nodes, "0.9.0")
+        await start_earlier_trio(nodes, "0.10.0")
         for node in "abc":
             await nodes.stop(node)
         await nodes.start("c")
-        starting = asyncio.ensure_future(start_earlier(nodes, "0.9.0", "a"))
+        starting = asyncio.ensure_future(start_earlier(nodes, "0.10.0", "a"))
         await nodes.until(lambda: nodes.failed == {"c"})
         await nodes.stop("c")
-        await start_earlier(nodes, "0.9.0", "b")
+        await start_earlier(nodes, "0.10.0", "b")
         await starting
         await nodes.until(lambda: nodes.agree(3, active=2))
         assert nodes.stopped == set()
@@ -227,5 +227,5 @@ def test_half_of_the_votes_do_not_stop_an_older_node(heard: list[str], gives_way
     heartbeats = mock.Mock(listening_since_s=0, heard=lambda: heard)
     clock = mock.Mock(monotonic_s=lambda: 60)
     watch = OlderNodeWatch("a", status, heartbeats, calls, clock=clock, rules=ClusterRules(), give_way=errors.append)
-    asyncio.run(watch.refuse(mock.Mock(id="d", term=1, stopping=False), "0.9.0"))
+    asyncio.run(watch.refuse(mock.Mock(id="d", term=1, stopping=False), "0.10.0"))
     assert (bool(errors), calls.call.called) == (gives_way, not gives_way)

@@ -85,7 +85,7 @@ def test_heartbeats_have_what_the_previous_release_looks_for(tmp_path: Path) -> 
         assert heartbeat is not None
         assert heartbeat.error == "the disk is full"
         release = json.loads(received[0].headers[HEADER])
-        assert {"exact-approvals", "documents"} <= set(release.pop("features"))
+        assert "documents" in release.pop("features")
         assert release == {"version": __version__, "others": {}}
 
     run(tmp_path, scenario)
