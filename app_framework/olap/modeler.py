@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -119,6 +119,11 @@ class Modeler:
         self._added: dict[str, CubeDefinition] = {}
         self._definitions: tuple[CubeDefinition, ...] = ()
         self._catalogs: tuple[CatalogDefinition, ...] = ()
+        self._check_names: Callable[[Collection[str]], list[ModelProblem]] = lambda names: []
+
+    def check_names_with(self, check: Callable[[Collection[str]], list[ModelProblem]]) -> None:
+        """Let a function find problems in the names of all cubes, before a configuration replaces them."""
+        self._check_names = check
 
     def apply(self, model: ModelDefinition) -> tuple[list[Catalog], ModelChange]:
         """Replace the cubes by those of a configuration, and keep those of user code whose names it does not use.
@@ -137,7 +142,11 @@ class Modeler:
                 )
             else:
                 catalogs.append(catalog)
-        done = self._exchange([*model.cubes, *own], catalogs, model.problems or self._check_wholes(model))
+        definitions = [*model.cubes, *own]
+        others = [cube for source in self._sources for cube in source.cubes]
+        names = [*(cube.name for cube in definitions), *_names(others)]
+        problems = model.problems or self._check_wholes(model) or self._check_names(names)
+        done = self._exchange(definitions, catalogs, problems)
         self._added = added
         return done
 

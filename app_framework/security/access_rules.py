@@ -12,7 +12,6 @@ True
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -23,8 +22,6 @@ from typing import Any, Final, Literal, TypeAlias
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
-
-_logger = logging.getLogger("app_framework.web.autoconfigure")  # users may have set the level of this name
 
 
 class Anonymous(Enum):
@@ -70,6 +67,9 @@ class AccessRule:
     groups: frozenset[str] = frozenset()
     has_role: bool = True
     owner: Literal["application", "node"] | None = None
+    position: int | None = field(default=None, kw_only=True, compare=False)  # in `security.access-rules`
+    is_of_starter: bool = field(default=False, kw_only=True)  # written for many applications, as a starter's default
+    only_restricts: bool = field(default=False, kw_only=True)  # derived from another rule, for the paths below it
     _matches: re.Pattern[str] | None = field(default=None, init=False, repr=False, compare=False)
     _prefix: str = field(default="", init=False, repr=False, compare=False)  # the path before its first wildcard
 
@@ -90,11 +90,6 @@ class AccessRule:
         """The first step of the path, or None if it is a wildcard."""
         first = self.path[1:].partition("/")[0]
         return None if first in _STEPS else first
-
-    @property
-    def _is_for_reading(self) -> bool:
-        """Whether the rule gives several paths to readers or to anyone."""
-        return self.has_role and self.needs in (ANYONE, Role.READER) and "*" in self.path
 
     def leads(self, method: str, path: str) -> bool:
         """Return whether the rule applies to a request. A HEAD request counts as GET."""
@@ -215,15 +210,6 @@ _CONTENT_DEPTH = len(["", "databases", "*", "docs", "**"]) - 1
 _WRITES = frozenset({"DELETE", "PATCH", "POST", "PUT"})
 _NUMBERS = frozenset({"query", "stream", "drillthrough", "explain-change", "export", "period", "prove", "verify"})
 """The last steps of the routes that return values or rows of a cube."""
-_BELOW = (
-    (re.compile(r"/cubes/(?!(?:query|explain)\Z)[^/]+\Z"), "query", frozenset({"GET", "POST"})),
-    (re.compile(r"/cubes/(?!(?:query|explain)\Z)[^/]+\Z"), "members", _READ),
-    (re.compile(r"/databases/[^/]+\Z"), "docs/ID", _READ | _WRITES),
-    (re.compile(r"/tables/[^/]+\Z"), "entries/KEY", _READ | _WRITES),
-    (re.compile(r"/database/tables/[^/]+\Z"), "rows", frozenset({"POST"})),
-    (re.compile(r"/database/branches/[^/]+\Z"), "fast-forward", frozenset({"POST"})),
-)
-"""Paths whose data is read or changed at paths below them, with the most important of these and its methods."""
 
 
 class AccessRules:
@@ -344,32 +330,6 @@ class AccessRules:
         rules = self._list_deciding(self._given, method, path.removesuffix("\n"))
         return tuple(rule.groups for rule in rules if rule and rule.groups)
 
-    def incomplete(self) -> Iterator[tuple[str, str]]:
-        """Yield the path of each rule that protects only the path of a cube, database, table or branch.
-
-        It comes with a path below it that needs a lower role, and that no rule of the application covers.
-        """
-        built_in = AccessRules()
-        for rule in self._own:
-            for entry, step, methods in _BELOW:
-                below = f"{rule.path}/{step}"
-                if entry.match(rule.path) and any(
-                    self._own_rule(method, below) is None and _is_lower(built_in.needs(method, below), rule.needs)
-                    for method in (rule.methods & methods if rule.methods else methods)
-                ):
-                    yield rule.path, below
-                    break
-
-    def _warn_of_incomplete(self) -> None:
-        for path, below in self.incomplete():
-            _logger.warning(
-                "the access rule for %s covers only this path, and not %s and others below it. To cover them too, write"
-                " %s",
-                path,
-                below,
-                f"{path}/**",
-            )
-
     def restriction(self, method: str, path: str) -> Needs:
         """Return the role that rules of the application require for the data of a request, `ANYONE` without any."""
         if self._restricted and (within := _STORE.match(path)):
@@ -388,6 +348,8 @@ class AccessRules:
             return
         if found := _CUBE.match(path):
             cube = found["cube"]
+            if found["studio"] or found["step"] in _NUMBERS:
+                yield _find_first(rules, method, path)
             if found["step"] in _NUMBERS:
                 method = "POST"
                 path = f"/cubes/{cube}/query"

@@ -12,12 +12,13 @@ UserError
 ServiceUnavailableError
 └── TooManyAttemptsError    OVERLOADED: too many credentials are waiting to be checked
 FrameworkError
-└── RulesWithoutUsersError  there are cube rules, but nobody can log in
+├── RulesWithoutUsersError  there are rules that restrict, but nobody can log in
+└── UnmatchedRulesError     access rules match no route or name, and so protect nothing
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -229,8 +230,21 @@ class TooManyAttemptsError(ServiceUnavailableError):
         return f"{self.limit} passwords are being checked or wait for it (security.max-checks); try again"
 
 
+@dataclass(eq=False)
 class RulesWithoutUsersError(FrameworkError):
-    """Raised at the start when there are cube rules, but nobody can log in."""
+    """Raised at the start when there are rules that restrict, but nobody can log in."""
+
+    setting: str = "security.cube-rules"
 
     def __str__(self) -> str:
-        return "security.cube-rules needs users or tokens: without them, no rule applies to anybody."
+        return f"{self.setting} needs users or tokens: without them, no rule applies to anybody."
+
+
+@dataclass(eq=False)
+class UnmatchedRulesError(FrameworkError):
+    """Raised at the start when access rules that restrict match no route or no declared name."""
+
+    problems: Sequence[tuple[int | None, str]]  # the place of each rule in `security.access-rules`, and its problem
+
+    def __str__(self) -> str:
+        return "\n".join(text for _, text in self.problems)

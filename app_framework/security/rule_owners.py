@@ -1,22 +1,22 @@
 """The access rules for routes of the application, and those for routes of the node.
 
-A rule such as ``/api/**`` also fits routes of the node that its author has never heard of. Unless it says whom it is
-for, it can make them stricter, but it never opens those that write or administer. A wildcard for readers or for
-anyone opens an administrative change only if its path names it.
+A rule such as ``/api/**`` also fits routes of the node that its author has never heard of. So every rule that fits a
+request to the node restricts it, but only one that is clearly meant for this request can open it.
 
->>> rules = NodeRules(AccessRules([AccessRule("/**", ANYONE)]), lambda rule: Reach.READS)
->>> rules.needs("GET", "/cubes") is ANYONE, str(rules.needs("POST", "/api/cluster/stop"))
-(True, 'admin')
+>>> rules = NodeRules(AccessRules([AccessRule("/cubes/**", ANYONE)]), is_for_node=lambda rule: True)
+>>> rules.needs("POST", "/cubes/sales/query") is ANYONE, str(rules.needs("POST", "/cubes/sales/branches"))
+(True, 'writer')
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator
-from enum import IntEnum
-from functools import cached_property, lru_cache
+from dataclasses import replace
+from functools import cached_property, lru_cache, reduce
 from typing import NamedTuple
 
-from app_framework.security.access_rules import ANYONE, READS, AccessRule, AccessRules, Needs, _stricter
+from app_framework.security.access_rules import ANYONE, READS, AccessRule, AccessRules, Needs, _is_lower, _stricter
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
@@ -25,14 +25,16 @@ _TO_READ = (ANYONE, Role.READER)
 REQUIREMENTS_CACHED = 4_096
 """The number of requests, by method and path, whose requirements are remembered."""
 REMEMBERED_PATH_MAX = 512
+SELECTIONS_CACHED = 256
 
-
-class Reach(IntEnum):
-    """The routes of the node that a rule can open."""
-
-    NOTHING = 0
-    READS = 1
-    EVERYTHING = 2
+DATA_AREAS = frozenset({"cubes", "database", "databases", "studio", "tables"})
+"""The first steps of the node's paths to data. A rule below one of them can protect the same data below another."""
+_NAMED_DATA = re.compile(
+    r"(/studio)?/(cubes/(?!(query|explain)\Z)|databases/|tables/)[^/]+|/(database|cubes/[^/]+)/(tables|branches)/[^/]+"
+)
+"""The path of a cube, database, table or branch."""
+_LISTS = ("/database/branches", "/databases", "/tables")
+"""With `methods`, a rule for one of these paths is about listing or creating, and not about the data below it."""
 
 
 class _SelectedRules(AccessRules):
@@ -58,41 +60,72 @@ class ExplicitRules(ApplicationRules):
         return self._own_needs(method, path.removesuffix("\n"))
 
 
+def list_node_rules(rules: Iterable[AccessRule]) -> Iterator[AccessRule]:
+    """Yield the rules that apply to routes of the node. A forgotten ``/**`` leaves no data below a path unprotected.
+
+    >>> [rule.path for rule in list_node_rules([AccessRule("/cubes/pay", Role.ADMIN)])]
+    ['/cubes/pay/**']
+    """
+    given = [rule for rule in rules if rule.owner != "application"]
+    for place, rule in enumerate(given):
+        if rule.first_step not in DATA_AREAS or rule.path.endswith("/**"):
+            yield rule
+        elif _NAMED_DATA.fullmatch(rule.path) and not any(_narrows(later, rule) for later in given[place + 1 :]):
+            yield replace(rule, path=f"{rule.path}/**")
+        else:
+            yield rule
+            if not (rule.methods and rule.path in _LISTS):
+                yield replace(rule, path=f"{rule.path}/*/**", only_restricts=True)
+
+
+def _narrows(later: AccessRule, rule: AccessRule) -> bool:
+    """Return whether a rule demands more below the path of an earlier one, which then must not open that too."""
+    return later.path.startswith(f"{rule.path}/") and (bool(later.groups) or _is_lower(rule.needs, later.needs))
+
+
 class _Requirements(NamedTuple):
-    """The results of `needs`, `restriction` and `_list_groups` for one request."""
+    """The results of `needs`, `restriction`, `_list_groups` and `is_published` for one request."""
 
     needs: Needs
     restriction: Needs
     groups: tuple[frozenset[str], ...]
+    has_rule: bool  # whether a rule of the application has decided, and not a built-in one
 
 
 class NodeRules(_SelectedRules):
-    """The rules for the routes of the node. A request has to meet all of them, and also those that can open it.
+    """The rules for the routes of the node.
+
+    The first rule that fits a request and can open it decides, or else the built-in role. The request also has to meet
+    each rule that fits and comes earlier.
 
     Args:
         rules: all access rules. Those with ``for: application`` are left out.
-        reach_of: returns what a rule can open. It is first called with a request, when all routes are known.
+        is_for_node: returns whether a rule without `for` is meant for the node. It is first called with a request,
+            when all routes are known.
         defaults: the rules that starters bring for their routes. Those of the application override them.
         declarations: the data that these routes use.
         admin_paths: paths at and below which only a rule with their last step can admit others than administrators.
         read_version: returns a key that changes with the sources of the cubes.
+
+    Attributes:
+        built_in: the roles that the routes need without any rule of the application.
     """
 
     def __init__(
         self,
         rules: AccessRules,
-        reach_of: Callable[[AccessRule], Reach],
+        is_for_node: Callable[[AccessRule], bool],
         defaults: Iterable[AccessRule] = (),
         declarations: DataDeclarations | None = None,
         admin_paths: Iterable[str] = (),
         read_version: Callable[[], object] = lambda: None,
     ) -> None:
-        super().__init__(rules, (rule for rule in rules._given if rule.owner != "application"), defaults)
-        self._all = _SelectedRules(self, self._given)
-        self._built_in = _SelectedRules(self, ())
-        self._reach_of = reach_of
+        super().__init__(rules, list_node_rules(rules._given), defaults)
+        self.built_in: AccessRules = _SelectedRules(self, ())
+        self._is_for_node = is_for_node
         self._read_version = read_version if self._given or self._restricted else lambda: None
         self._decide_once = lru_cache(REQUIREMENTS_CACHED)(self._decide)
+        self._select_once = lru_cache(SELECTIONS_CACHED)(self._select)
         self._admin_rules = {path.rpartition("/")[2]: AccessRule(f"{path}/**", Role.ADMIN) for path in admin_paths}
         protected = rules.protected
         self.protected = ProtectedData(protected.rules, protected.find_tables, _RulesOfNode(self), declarations)
@@ -105,54 +138,71 @@ class NodeRules(_SelectedRules):
         """Return the role that rules of the application require for the data of a request, `ANYONE` without any."""
         return self._look_up(method, path).restriction
 
+    def is_published(self, method: str, path: str) -> bool:
+        """Return whether a rule of the application opens a request to anyone."""
+        found = self._look_up(method, path)
+        return found.has_rule and found.needs is ANYONE and not found.groups
+
+    def list_meant_for_node(self) -> list[AccessRule]:
+        """Return the rules that are meant for the node. All routes must be known."""
+        return [self._given[place] for place in sorted(self._places_for_node)]
+
     def _list_groups(self, method: str, path: str) -> tuple[frozenset[str], ...]:
         return self._look_up(method, path).groups if self._given else ()
-
-    def list_opened_writes(self, rule: AccessRule, others: Iterable[tuple[str, str]] = ()) -> Iterator[tuple[str, str]]:
-        """Yield method and path of each change that a wildcard gives to readers or to anyone.
-
-        Args:
-            rule: the rule.
-            others: the routes that have no declaration of their data.
-        """
-        if rule._is_for_reading:
-            for method, template in (*self.protected.declarations.routes, *others):
-                path = _fill_in(template, rule)
-                if method not in READS and rule.leads(method, path) and self._own_rule(method, path) is rule:
-                    usual = self._built_in._first_rule(method, path)
-                    if (usual is None or usual.needs not in _TO_READ) and self.needs(method, path) in _TO_READ:
-                        yield method, path
 
     def _look_up(self, method: str, path: str) -> _Requirements:
         decide = self._decide_once if len(path) <= REMEMBERED_PATH_MAX else self._decide
         return decide(method, path.removesuffix("\n"), self._read_version())  # a router ignores the line break
 
     def _decide(self, method: str, path: str, version: object) -> _Requirements:
-        needs = self._all.needs(method, path)
-        restriction = self._all.restriction(method, path)
-        groups = self._all._list_groups(method, path)
+        places = self._find_opening(method, path)
+        opening = self._select_once(places)
+        selections = [opening]
+        steps = {None, path[1:].partition("/")[0], *DATA_AREAS}
+        for place, rule in enumerate(self._given):
+            # Each gets a selection of its own, so that it hides no later rule.
+            if place not in places and rule.first_step in steps and (rule.groups or rule.needs is not ANYONE):
+                selections.append(self._select_once(places | {place}))
+        needs = reduce(_stricter, (rules.needs(method, path) for rules in selections))
+        restriction = reduce(_stricter, (rules.restriction(method, path) for rules in selections))
+        groups = dict.fromkeys(wanted for rules in selections for wanted in rules._list_groups(method, path))
         for step, closed in self._admin_rules.items():
             if closed.leads(method, path):
-                naming = (rule for rule in self._own if rule.names(step) and rule.leads(method, path))
+                naming = (rule for rule in opening._own if rule.names(step) and rule.leads(method, path))
                 needs = _stricter(needs, next(naming, closed).needs)
-        opening = self._select_for_changes(method, path)
-        if opening is not self._all:
-            groups += opening._list_groups(method, path)
-            if self._built_in.needs(method, path) in _TO_READ and opening.needs(method, path) in _TO_READ:
-                opening = self._by_reach[Reach.READS]
-            needs = _stricter(needs, opening.needs(method, path))
-            restriction = _stricter(restriction, opening.restriction(method, path))
-        return _Requirements(needs, restriction, groups)
+        return _Requirements(needs, restriction, tuple(groups), opening._own_rule(method, path) is not None)
 
-    def _select_for_changes(self, method: str, path: str) -> AccessRules:
-        """Return the rules that can open a request if it does more than read."""
-        rules = self._by_reach.get(Reach.EVERYTHING, self._all)
-        usual = self._built_in._first_rule(method, path) if method not in READS and self._own else None
-        if usual is None or usual.needs is not Role.ADMIN:
-            return rules
-        wildcards = (rule for rule in rules._own if rule._is_for_reading and rule.leads(method, path))
-        too_wide = [wildcard for wildcard in wildcards if not self._names_change(wildcard, usual)]
-        return _SelectedRules(self, (rule for rule in rules._given if rule not in too_wide)) if too_wide else rules
+    def _select(self, places: frozenset[int]) -> AccessRules:
+        return _SelectedRules(self, (self._given[place] for place in sorted(places)))
+
+    @cached_property
+    def _places_for_node(self) -> frozenset[int]:
+        """The places of the rules that are meant for the node."""
+        return frozenset(
+            place
+            for place, rule in enumerate(self._given)
+            if not rule.only_restricts and (rule.owner == "node" or self._is_for_node(rule))
+        )
+
+    def _find_opening(self, method: str, path: str) -> frozenset[int]:
+        """Return the places of the rules that can open a request."""
+        if method in READS or not self._own or self.built_in.needs(method, path) in _TO_READ:
+            return self._places_for_node
+        usual = self.built_in._first_rule(method, path)
+        return frozenset(place for place in self._places_for_node if self._opens_change(self._given[place], usual))
+
+    def _opens_change(self, rule: AccessRule, usual: AccessRule | None) -> bool:
+        """Return whether a rule can open a request that changes something.
+
+        Args:
+            rule: a rule of the application.
+            usual: the built-in rule of the request.
+        """
+        if not rule.has_role or rule.needs not in _TO_READ:
+            return True
+        if not rule.methods:
+            return False
+        return usual is None or usual.needs is not Role.ADMIN or "*" not in rule.path or self._names_change(rule, usual)
 
     def _names_change(self, rule: AccessRule, usual: AccessRule) -> bool:
         """Return whether a rule spells out a step that sets an administrative route apart from those for reading.
@@ -161,53 +211,24 @@ class NodeRules(_SelectedRules):
             rule: a rule of the application with a wildcard.
             usual: the built-in rule that reserves the route for administrators.
         """
-        if rule.methods and rule.path == usual.path and not rule.path.endswith("/**"):  # DELETE of `/databases/*`
-            return True
         stem = usual.path.removesuffix("/**")
         # Below `/api/cluster` or `/actuator`, much is only read. So only a further step names a change.
         is_area = "*" not in stem and (
-            self._built_in.needs("GET", stem) is not Role.ADMIN
+            self.built_in.needs("GET", stem) is not Role.ADMIN
             or any(
                 built_in.needs is not Role.ADMIN and built_in.path.startswith(f"{stem}/")
-                for built_in in self._built_in.table
+                for built_in in self.built_in.table
             )
         )
         first = stem.count("/") + (is_area or stem.endswith("*"))
         return any("*" not in step for step in rule.path.split("/")[first:])
 
-    @cached_property
-    def _by_reach(self) -> dict[Reach, AccessRules]:
-        """The rules with at least some reach; empty if all of them can open everything."""
-        reaches = [(rule, self._reach_of(rule)) for rule in self._given]
-        if all(reach is Reach.EVERYTHING for _, reach in reaches):
-            return {}
-        return {
-            least: _SelectedRules(self, (rule for rule, reach in reaches if reach >= least))
-            for least in (Reach.READS, Reach.EVERYTHING)
-        }
-
-
-def _fill_in(template: str, rule: AccessRule) -> str:
-    """Return the path of a route with the names that a rule has in the place of its parameters.
-
-    >>> _fill_in("/databases/{database}/docs/{id:path}", AccessRule("/databases/Shop/docs/news/**", ANYONE))
-    '/databases/Shop/docs/news'
-    """
-    steps = template.split("/")
-    named = rule.path.removesuffix("/**").split("/")
-    for place, name in enumerate(named[: len(steps)]):
-        if steps[place].endswith(":path}"):
-            steps[place] = "/".join(named[place:])
-        elif steps[place].startswith("{") and name != "*":
-            steps[place] = name
-    return "/".join(steps).replace(":path}", "}")
-
 
 class _RulesOfNode:
-    """The rules that can open every route of the node, which are known only when they are first read."""
+    """The rules that are meant for the node, which are known only when they are first read."""
 
     def __init__(self, rules: NodeRules) -> None:
         self._rules = rules
 
     def __iter__(self) -> Iterator[AccessRule]:
-        return iter(self._rules._by_reach.get(Reach.EVERYTHING, self._rules)._given)
+        return iter(self._rules.list_meant_for_node())

@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING
 from app_framework.boot import ApplicationContext, EndpointRegistry, Lifecycle
 from app_framework.boot.actuator import RouteMapping
 from app_framework.security import AccessRule, DataUse
-from app_framework.security.rule_owners import NodeRules
 from app_framework.web.declarations import check_declarations
 from app_framework.web.studio.asset_files import find_assets
 
@@ -162,6 +161,7 @@ class WebApp:
         settings: the limits and checks of the request middleware.
         open_requests: the requests that are being served.
         state: what each request has in ``request.state`` from the beginning.
+        rule_checks: refuse the access rules that protect nothing. The start calls them when all routes are known.
     """
 
     def __init__(
@@ -178,6 +178,7 @@ class WebApp:
         self.loop = asyncio.get_running_loop()
         self.open_requests = settings.open_requests
         self.state = settings.state
+        self.rule_checks: list[Callable[[], None]] = []
         self._context = context
         self._routes = tuple(routes)
         self._owners = settings.owners or Owners(
@@ -235,7 +236,7 @@ class WebApp:
         from app_framework.web.application.start_warnings import warn_of_unclear_access
 
         assert self.api is not None, "it has the routes of the node"
-        warn_of_unclear_access(self._owners, self.settings.access_rules)
+        warn_of_unclear_access(self._owners, has_logins=self.settings.access_rules is not None)
         if self.settings.create_transaction is not None:
             from app_framework.web.request_scope.mixed_sessions import warn_of_mixed_sessions
 
@@ -274,10 +275,8 @@ class RouterLifespans(Lifecycle):
             warn_of_idle_routes(self.context, owners, vars(self.app).get("api"))
         if owners.is_shared:
             self.app._check_routes()
-        if isinstance(rules := self.app.settings.access_rules, NodeRules):
-            from app_framework.web.application.start_warnings import log_opened_writes
-
-            log_opened_writes(rules, self.context[EndpointRegistry])
+        for check in self.app.rule_checks:
+            check()
 
     async def stop(self) -> None:
         """Leave the lifespans in reverse order."""

@@ -4,6 +4,7 @@ UserError
 ├── RequestError             the request itself is wrong; `code` says how
 │   ├── InvalidBodyError     INVALID_REQUEST: not JSON, or not of the shape
 │   ├── ForeignRequestError  FORBIDDEN: an unknown Host, or a foreign Origin on an unsafe method
+│   ├── ForwardedRequestError  FORBIDDEN: a node without users is called through a proxy
 │   ├── LoopbackOnlyError    FORBIDDEN: a node without users is called on another address than loopback
 │   ├── NotAcceptableError   NOT_ACCEPTABLE: the client accepts none of the offered media types
 │   ├── NotInWorkbookError   TOO_LARGE: the answer does not fit into a workbook
@@ -100,7 +101,24 @@ class LoopbackOnlyError(RequestError):
         return (
             f"the connection arrived on {self.address}, but without users or tokens a node serves its own endpoints "
             "only on the loopback interface. To reach them from other machines, give it users (security.users) or "
-            "tokens, or let it listen on 127.0.0.1 behind a proxy that authenticates"
+            "tokens"
+        )
+
+
+@dataclass(eq=False)
+class ForwardedRequestError(RequestError):
+    """Raised when a proxy passes on a request for an endpoint of a node without users or tokens."""
+
+    code = "FORBIDDEN"
+    sign: str  # what shows the proxy
+
+    def __str__(self) -> str:
+        return (
+            f"the request came through a proxy ({self.sign}), but without users or tokens a node serves its own "
+            "endpoints only to direct requests from its machine. Give it users (security.users) or tokens. Only if "
+            "the proxy logs every user in, and all of them may read and change all data, write security.access-rules: "
+            "[{path: /**, role: anyone, for: node, methods: [GET, POST, PUT, PATCH, DELETE, WEBSOCKET]}]. "
+            "Administrative changes still need a direct request"
         )
 
 

@@ -53,6 +53,7 @@ def _origin(value: str) -> str:
 
 
 _ORIGIN = re.compile(r"[a-z][a-z0-9+.-]*://([a-z0-9*._-]+|\[[0-9a-f:.]+\])(:(\d+|\*))?")
+_ANY_SITE = re.compile(r"(.*//)?[*.]+(:.*)?")
 
 
 class CorsProperties(ConfigProperties):
@@ -61,7 +62,7 @@ class CorsProperties(ConfigProperties):
     allowed_origins: tuple[Annotated[str, AfterValidator(_origin)], ...] = Field(
         default=(),
         description="Origins of these pages, such as `https://shop.example`. `*` stands for a part of the host or for "
-        "any port, and alone for all pages.",
+        "any port, and alone for all pages. While nobody can log in, the node's own routes serve only named sites.",
     )
     allowed_methods: tuple[str, ...] = Field(
         default=("GET", "HEAD", "POST"), description="Methods that they may use; `*` for all."
@@ -78,12 +79,17 @@ class CorsProperties(ConfigProperties):
 
     @model_validator(mode="after")
     def _named_if_trusted(self) -> CorsProperties:
-        if self.allow_credentials and any(re.fullmatch(r"(.*//)?\*(:.*)?", origin) for origin in self.allowed_origins):
+        if self.allow_credentials and any(map(_ANY_SITE.fullmatch, self.allowed_origins)):
             raise ValueError(
                 "allow-credentials would let every web page act with the passwords of your users: name the sites in "
                 "allowed-origins instead of '*', or leave allow-credentials out"
             )
         return self
+
+    def without_wildcards(self) -> CorsProperties:
+        """Return these settings with only the origins that name a site."""
+        named = tuple(origin for origin in self.allowed_origins if not _ANY_SITE.fullmatch(origin))
+        return self.model_copy(update={"allowed_origins": named})
 
 
 def _network(value: str) -> str:

@@ -290,8 +290,7 @@ def test_it_accepts_a_table_with_a_replicated_log_only_with_a_store_for_it(confi
     ("rules", "code", "expected"),
     [
         ({"access-rules": [{"path": "/database/tables/plan/**", "role": "admin"}]}, 1, "/database/tables/budget/**"),
-        ({"access-rules": [{"path": "/cubes/shops/**", "role": "admin"}]}, 0, "Did you mean: shop"),
-        ({"access-rules": [{"path": "/cubes/shop", "role": "admin"}]}, 0, "covers only this path"),
+        ({"access-rules": [{"path": "/cubes/shops/**", "role": "admin"}]}, 1, "Did you mean: shop"),
         ({"cube-rules": [{"cube": "shop", "groups": ["*"], "where": {"region": "EU"}}]}, 1, "no level 'region'"),
         ({"cube-rules": [{"cube": "shops", "groups": ["*"]}]}, 1, "there is no cube 'shops'"),
         ({"cube-rules": [{"cube": "shop", "groups": ["*"]}], "tokens": {}}, 1, "Configure security.users"),

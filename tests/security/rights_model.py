@@ -82,7 +82,10 @@ def is_allowed(attempt, master_rule):
 def configure(master_rule, nodes=""):
     """Return the settings. Without a rule for master, a wildcard reserves the other branches for administrators."""
     rules = [
-        rule.write(f"/database/{kind}/{name}/**") for name, rule in KINDS.items() for kind in ("tables", "branches")
+        rule.write(f"/database/{kind}/{name}/**")
+        for name, rule in KINDS.items()
+        for kind in ("tables", "branches")
+        if (kind, name) != ("tables", "deletions")  # rows are deleted by POST, so the start would refuse that rule
     ]
     rules.append({"path": "/database/tables/only_grows/delete", "role": "admin"})
     if master_rule:

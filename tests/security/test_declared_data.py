@@ -88,7 +88,8 @@ security:
     - {path: /databases/payroll/docs/pays/*, methods: [PUT], role: writer, groups: loaders}
     - {path: /actuator/aggregates/**, role: reader}
     - {path: /actuator/health/**, role: anyone}
-    - {path: /**, role: reader}     # a careless rule, which replaces all built-in roles
+    # A careless rule, which replaces all built-in roles.
+    - {path: /**, role: reader, for: node, methods: [GET, POST, PUT, PATCH, DELETE, WEBSOCKET]}
   cube-rules:
     - {cube: layoffs, groups: board}
     - {cube: sales, groups: board}

@@ -195,32 +195,6 @@ def test_a_query_cube_needs_what_its_data_cubes_need() -> None:
         assert AccessRules([pay]).needs(*route.split()) is READER
 
 
-@pytest.mark.promise
-@pytest.mark.parametrize(
-    ("rules", "below"),
-    [
-        ([AccessRule("/cubes/pay", ADMIN)], ["/cubes/pay/query"]),
-        ([AccessRule("/cubes/*", WRITER, frozenset({"GET"}))], ["/cubes/*/query"]),
-        ([AccessRule("/cubes/pay", ADMIN), AccessRule("/cubes/pay/query", ADMIN)], ["/cubes/pay/members"]),
-        ([AccessRule("/databases/Spade", ADMIN)], ["/databases/Spade/docs/ID"]),
-        ([AccessRule("/databases/Spade", WRITER, frozenset({"DELETE"}))], []),
-        ([AccessRule("/tables/pay", WRITER)], ["/tables/pay/entries/KEY"]),
-        ([AccessRule("/database/tables/pay", ADMIN)], ["/database/tables/pay/rows"]),
-        ([AccessRule("/database/tables/pay", WRITER)], []),
-        ([AccessRule("/database/branches/plan", ADMIN)], ["/database/branches/plan/fast-forward"]),
-        ([AccessRule("/cubes/pay/**", ADMIN), AccessRule("/tables/pay/**", ADMIN)], []),
-        ([AccessRule("/cubes/pay", ADMIN), AccessRule("/cubes/pay/**", READER)], []),
-        ([AccessRule("/cubes/pay", ANYONE), AccessRule("/cubes", ADMIN), AccessRule("/cubes/query", ADMIN)], []),
-        ([AccessRule("/reports/pay", ADMIN), AccessRule("/cubes/pay/query", ADMIN)], []),
-    ],
-)
-def test_a_rule_without_the_paths_below_it_is_found(rules: list[AccessRule], below: list[str]) -> None:
-    """Unless another rule shows that the paths below are open on purpose."""
-    found = dict(AccessRules(rules).incomplete())
-    assert list(found.values()) == below
-    assert set(found) <= {rule.path for rule in rules}
-
-
 SPADE = [
     ("GET /databases/Spade/docs/users/1", READER),
     ("GET /databases/Spade/docs/salaries/1", ADMIN),

@@ -275,17 +275,3 @@ def test_the_response_to_an_anonymous_user_names_the_role_that_a_route_needs(nod
         told = client.post("/cubes/query", content=json.dumps([])).json()
     assert told["needs"] == "reader"
     assert told["detail"].startswith("no credentials: POST /cubes/query needs the role 'reader'")
-
-
-def test_a_rule_that_leaves_the_numbers_of_a_cube_open_is_reported(caplog: pytest.LogCaptureFixture) -> None:
-    """It covers exactly its path, so the start says which path it does not cover, and what to write."""
-    rules = {"security.access-rules": [{"path": "/cubes/pay", "role": "admin"}], "server.enabled": False}
-    runner = ContextRunner([WebAutoConfiguration, SecurityAutoConfiguration]).properties(rules)
-    with runner.run():
-        assert "/cubes/pay" not in caplog.text  # nobody logs in, so no rule applies
-    with runner.properties({"security.users.ana": {"password": "ana-pass-1234", "roles": "reader"}}).run():
-        (line,) = [record.getMessage() for record in caplog.records if "/cubes/pay" in record.getMessage()]
-    assert line == (
-        "the access rule for /cubes/pay covers only this path, and not /cubes/pay/query and others below it. "
-        "To cover them too, write /cubes/pay/**"
-    )

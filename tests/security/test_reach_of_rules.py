@@ -7,7 +7,7 @@ from app_framework.security.cube_rules import CubeRule, CubeRules
 from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.lineage import CubeSources, Lineage
 from app_framework.security.properties import AccessRuleProperties
-from app_framework.security.rule_owners import ApplicationRules, ExplicitRules, NodeRules, Reach
+from app_framework.security.rule_owners import ApplicationRules, ExplicitRules, NodeRules
 
 pytestmark = pytest.mark.promise
 READER, WRITER, ADMIN = Role
@@ -23,60 +23,101 @@ def read_rules(*lines):
     return rules
 
 
+def decide(*lines):
+    """Return the rules of a node whose paths begin with any step but `api` and `orders`."""
+
+    def is_for_node(rule):
+        return rule.first_step not in (None, "api", "orders") or rule.path.startswith("/api/cluster")
+
+    return NodeRules(AccessRules(read_rules(*lines)), is_for_node, admin_paths=["/actuator/heapdump"])
+
+
 @pytest.mark.parametrize(
-    ("rule", "reach", "request_line", "needs"),
+    ("rule", "request_line", "needs"),
     [
-        ("/** anyone", Reach.NOTHING, "GET /cubes", READER),
-        ("/** anyone", Reach.READS, "GET /cubes", ANYONE),
-        ("/** anyone", Reach.READS, "POST /cubes/sales/query", ANYONE),
-        ("/** anyone", Reach.READS, "POST /database/tables/orders/rows", WRITER),
-        ("/** anyone", Reach.READS, "GET /backups", ADMIN),
-        ("/** admin", Reach.NOTHING, "GET /cubes", ADMIN),
-        ("/** admin for=application", Reach.EVERYTHING, "GET /cubes", READER),
-        ("/** anyone", Reach.EVERYTHING, "POST /database/tables/orders/rows", ANYONE),
-        ("/** anyone", Reach.EVERYTHING, "GET /backups", ANYONE),
-        ("/** anyone", Reach.EVERYTHING, "POST /backups", ADMIN),
-        ("/backups/** reader", Reach.EVERYTHING, "POST /backups", READER),
-        ("/api/cluster/** reader", Reach.EVERYTHING, "POST /api/cluster/stop", ADMIN),
-        ("/api/cluster/** writer", Reach.EVERYTHING, "POST /api/cluster/stop", WRITER),
-        ("/api/cluster/stop/** reader", Reach.EVERYTHING, "POST /api/cluster/stop", READER),
-        ("/api/cluster/stop reader", Reach.EVERYTHING, "POST /api/cluster/stop", READER),
-        ("/actuator/** reader", Reach.EVERYTHING, "POST /actuator/loggers/root", ADMIN),
-        ("/databases/* reader", Reach.EVERYTHING, "DELETE /databases/Shop", ADMIN),
-        ("/databases/* reader methods=DELETE", Reach.EVERYTHING, "DELETE /databases/Shop", READER),
-        ("/databases/** reader methods=DELETE", Reach.EVERYTHING, "DELETE /databases/Shop", ADMIN),
-        ("/databases/Shop/** reader", Reach.EVERYTHING, "PUT /databases/Shop/settings/a", ADMIN),
-        ("/databases/*/settings/** reader", Reach.EVERYTHING, "PUT /databases/Shop/settings/a", READER),
-        ("/** anyone", Reach.EVERYTHING, "GET /actuator/heapdump", ADMIN),
-        ("/actuator/heapdump reader", Reach.EVERYTHING, "GET /actuator/heapdump", READER),
+        ("/** anyone", "GET /cubes", READER),
+        ("/** anyone", "POST /cubes/sales/query", READER),
+        ("/api/** writer", "POST /api/cluster/stop", ADMIN),
+        ("/** admin", "GET /cubes", ADMIN),
+        ("/** admin for=application", "GET /cubes", READER),
+        ("/cubes/** anyone", "POST /cubes/sales/query", ANYONE),
+        ("/** anyone for=node", "POST /cubes/sales/query", ANYONE),
+        ("/** anyone for=node", "POST /database/tables/orders/rows", WRITER),
+        ("/** anyone for=node methods=POST", "POST /database/tables/orders/rows", ANYONE),
+        ("/databases/Shop/** reader", "DELETE /databases/Shop/docs/1", WRITER),
+        ("/databases/Shop/** reader methods=DELETE", "DELETE /databases/Shop/docs/1", READER),
+        ("/database/tables/orders/rows reader", "POST /database/tables/orders/rows", WRITER),
+        ("/** anyone for=node", "GET /backups", ANYONE),
+        ("/** anyone for=node methods=POST", "POST /backups", ADMIN),
+        ("/backups/** reader", "POST /backups", ADMIN),
+        ("/backups/** reader methods=POST", "POST /backups", READER),
+        ("/api/cluster/** reader methods=POST", "POST /api/cluster/stop", ADMIN),
+        ("/api/cluster/** writer", "POST /api/cluster/stop", WRITER),
+        ("/api/cluster/stop/** reader methods=POST", "POST /api/cluster/stop", READER),
+        ("/api/cluster/stop reader methods=POST", "POST /api/cluster/stop", READER),
+        ("/actuator/** reader methods=POST", "POST /actuator/loggers/root", ADMIN),
+        ("/databases/** reader methods=DELETE", "DELETE /databases/Shop", ADMIN),
+        ("/databases/Shop reader methods=DELETE", "DELETE /databases/Shop", ADMIN),
+        ("/databases/Shop/** reader methods=PUT", "PUT /databases/Shop/settings/a", ADMIN),
+        ("/databases/*/settings/** reader methods=PUT", "PUT /databases/Shop/settings/a", READER),
+        ("/** anyone for=node", "GET /actuator/heapdump", ADMIN),
+        ("/actuator/heapdump reader", "GET /actuator/heapdump", READER),
     ],
 )
-def test_a_wide_rule_opens_no_administrative_route_of_the_node(rule, reach, request_line, needs):
-    rules = NodeRules(AccessRules(read_rules(rule)), lambda _: reach, admin_paths=["/actuator/heapdump"])
+def test_a_rule_opens_only_the_routes_of_the_node_that_it_is_clearly_meant_for(rule, request_line, needs):
+    rules = decide(rule)
     method, path = request_line.split()
     assert rules.needs(method, path) is rules.needs(method, f"{path}\n") is needs
 
 
-def test_a_rule_that_cannot_open_a_route_does_not_hide_the_later_ones():
-    given = AccessRules(read_rules("/** anyone", "/cubes/pay/** admin groups=staff"))
-    rules = NodeRules(given, lambda rule: Reach.NOTHING if rule.path == "/**" else Reach.EVERYTHING)
-    assert rules.needs("GET", "/cubes/pay") is rules.restriction("GET", "/cubes/pay") is ADMIN
-    assert [rules.missing_groups(groups, "GET", "/cubes/pay") for groups in ([], ["staff"])] == [{"staff"}, set()]
+@pytest.mark.parametrize(
+    ("rule", "request_line", "needs"),
+    [
+        ("/cubes/pay admin", "POST /cubes/pay/query", ADMIN),
+        ("/cubes/pay admin", "GET /studio/cubes/pay/overview", ADMIN),
+        ("/cubes/pay admin", "POST /cubes/payments/query", READER),
+        ("/cubes/* admin", "GET /cubes/pay/members", ADMIN),
+        ("/cubes/pay anyone", "POST /cubes/pay/query", ANYONE),
+        ("/databases/hr admin", "POST /databases/hr/query", ADMIN),
+        ("/databases/hr admin methods=GET", "GET /databases/hr/docs/1", ADMIN),
+        ("/databases/hr/docs/pay admin methods=GET", "GET /databases/hr/docs/pay/1", ADMIN),
+        ("/tables/stock admin", "PUT /tables/stock/entries/tea", ADMIN),
+        ("/database/tables/pay admin", "POST /database/tables/pay/delete", ADMIN),
+        ("/database/branches/plan admin", "POST /database/branches/plan/fast-forward", ADMIN),
+        ("/cubes admin", "POST /cubes/pay/query", ADMIN),
+        ("/cubes anyone", "POST /cubes/pay/query", READER),
+        ("/databases writer", "DELETE /databases/hr", ADMIN),
+        ("/database/branches admin methods=POST", "POST /database/branches/plan/fast-forward", WRITER),
+        ("/actuator admin", "GET /actuator/health", ANYONE),
+    ],
+)
+def test_a_rule_for_data_covers_what_is_below_it(rule, request_line, needs):
+    assert decide(rule).needs(*request_line.split()) is needs
+
+
+def test_a_rule_without_a_wildcard_does_not_open_what_a_later_one_closes_below_it():
+    rules = decide("/cubes/pay anyone", "/cubes/pay/** admin")
+    assert [rules.needs("GET", path) for path in ("/cubes/pay", "/cubes/pay/query")] == [ANYONE, ADMIN]
+
+
+@pytest.mark.parametrize("first", ["/** anyone", "/** reader", "/*/pay/** - groups=all", "/cubes/pay/** reader"])
+@pytest.mark.parametrize("later", ["/cubes/pay/**", "/*/pay/**"])
+def test_a_rule_that_cannot_open_a_route_does_not_hide_the_later_ones(first, later):
+    rules = decide(first, f"{later} admin groups=staff")
+    asked = "POST", "/cubes/pay/branches"
+    assert rules.needs(*asked) is rules.restriction(*asked) is ADMIN
+    assert [rules.missing_groups(groups, *asked) for groups in (["all"], ["all", "staff"])] == [{"staff"}, set()]
+
+
+@pytest.mark.parametrize("path", ["/cubes/pay/drillthrough", "/studio/cubes/pay/overview"])
+def test_the_groups_of_a_rule_for_one_route_of_a_cube_count(path):
+    assert decide(f"{path} - groups=hr").missing_groups([], "GET", path) == {"hr"}
 
 
 def test_a_rule_for_the_node_opens_no_route_of_the_application():
     rules = AccessRules(read_rules("/** anyone for=node", "/orders writer"))
     assert [ApplicationRules(rules).needs("GET", path) for path in ("/orders", "/notes")] == [WRITER, READER]
     assert [ExplicitRules(rules).needs("GET", path) for path in ("/orders\n", "/notes")] == [WRITER, ANYONE]
-
-
-def test_the_writes_that_a_wildcard_opens_are_listed_with_its_names():
-    routes = ["GET,PUT /databases/{database}/docs/{id:path}", "POST /databases/{database}/query"]
-    declarations = DataDeclarations([{DataUse.CHANGES_ENTRIES: routes}])
-    opening, writing = read_rules("/databases/Shop/docs/news/today/** anyone", "/databases/Shop/** writer")
-    rules = NodeRules(AccessRules([opening, writing]), lambda _: Reach.EVERYTHING, declarations=declarations)
-    assert list(rules.list_opened_writes(opening)) == [("PUT", "/databases/Shop/docs/news/today")]
-    assert list(rules.list_opened_writes(writing)) == []
 
 
 @pytest.mark.parametrize("route", ["FETCH /a", "GET a", "GET /{kind}/a"])
@@ -140,7 +181,7 @@ def test_remembered_requirements_follow_a_change_of_the_sources():
     )
     given = AccessRules([AccessRule("/databases/Pay/**", ADMIN)])
     given = given.with_databases(lambda cube: sources.find("document database", cube))
-    rules = NodeRules(given, lambda _: Reach.EVERYTHING, read_version=sources.read_version)
+    rules = NodeRules(given, lambda _: True, read_version=sources.read_version)
     assert rules.needs("POST", "/cubes/sales/query") is READER
     behind["orders"] = ["Pay"]
     assert rules.needs("POST", "/cubes/sales/query") is ADMIN

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,7 +14,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.security import ANYONE, AccessRules, Role
 from app_framework.security.access_rules import READS
 from app_framework.security.properties import SecurityProperties
-from app_framework.security.rule_owners import NodeRules, Reach
+from app_framework.security.rule_owners import NodeRules
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
 
@@ -57,7 +56,7 @@ def apply_rules(node: ApplicationContext, *texts: str) -> NodeRules:
     """Return the rules that the node would have with other `security.access-rules`."""
     settings = SecurityProperties.model_validate({"access-rules": [*map(yaml.safe_load, texts)]})
     own = AccessRules([each.rule() for each in settings.access_rules], node[WebApp].settings.access_rules._actuator)
-    return NodeRules(own, lambda rule: Reach.EVERYTHING)
+    return NodeRules(own, lambda rule: rule.path not in ("/**", "/api/**"))
 
 
 def test_no_rule_of_the_manual_opens_an_administrative_change(node: ApplicationContext) -> None:
@@ -66,7 +65,11 @@ def test_no_rule_of_the_manual_opens_an_administrative_change(node: ApplicationC
     texts = {text for text in texts if "role" in text or "groups" in text}
     assert len(texts) >= 14
     areas = ("", "/*", "/api", "/api/cluster", "/actuator", "/studio", "/databases", "/databases/x", "/tables/x")
-    texts |= {f"{{path: {area}/**, role: {role}, for: node}}" for area in areas for role in ("anyone", "reader")}
+    texts |= {
+        f"{{path: {area}/**, role: {role}, for: node, methods: [POST, PUT, PATCH, DELETE]}}"
+        for area in areas
+        for role in ("anyone", "reader")
+    }
     routes = {(method, each.pattern) for each in node[WebApp].mappings for method in {*each.methods} - READS}
     usual, tried = apply_rules(node), set()
     for text in texts:
@@ -93,34 +96,28 @@ def test_no_rule_of_the_manual_opens_an_administrative_change(node: ApplicationC
         ("/api/cluster/*", "POST /api/cluster/stop", False),
         ("/backups/**", "POST /backups", True),
         ("/databases/*", "DELETE /databases/Shop", False),
-        ("/databases/*, methods: [DELETE]", "DELETE /databases/Shop", True),
         ("/databases/Shop/**", "PUT /databases/Shop/docs/users/1", True),
-        ("/databases/Shop/**, methods: [PUT]", "PUT /databases/Shop/tasks/copy", False),
+        ("/databases/Shop/**", "PUT /databases/Shop/tasks/copy", False),
         ("/databases/*/tasks/**", "PUT /databases/Shop/tasks/copy", True),
     ],
 )
 def test_a_path_opens_the_changes_that_it_names(node: ApplicationContext, rule: str, asked: str, is_open: bool) -> None:
-    rules = apply_rules(node, f"{{path: {rule}, role: anyone}}")
+    rules = apply_rules(node, f"{{path: {rule}, role: anyone, methods: [POST, PUT, DELETE]}}")
     assert rules.needs(*asked.split(" ")) is (ANYONE if is_open else Role.ADMIN)
 
 
 def test_a_later_rule_decides_with_its_groups(node: ApplicationContext) -> None:
-    wide, named = "{path: /cubes/**, role: anyone}", "{path: /cubes/*/distribution/**, role: reader, groups: [ops]}"
+    wide = "{path: /cubes/**, role: anyone}"
+    named = "{path: /cubes/*/distribution/**, methods: [POST], role: reader, groups: [ops]}"
     rules, asked = apply_rules(node, wide, named), ("POST", "/cubes/sales/distribution/stop")
     assert (rules.needs(*asked), rules.missing_groups((), *asked)) == (Role.READER, {"ops"})
 
 
-def test_the_start_lists_the_writes_that_stay_open(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    (tmp_path / "application.yml").write_text(MODEL)
-    with caplog.at_level(logging.INFO), ContextRunner.of(Application("shop")).directory(tmp_path).run() as context:
-        nobody, ana = Client(context), Client(context, token="ana-0123456789abcdef")
-        assert nobody.post("/cubes/sales/query", json={"measures": ["amount"]}).status_code == 200
-        assert nobody.post("/cubes/sales/distribution/stop").status_code == 401
-        assert nobody.post("/cubes/sales/tables/sales/rows", json=[]).status_code == 401
-        assert nobody.post("/cubes/sales/branches", json={"name": "plan"}).status_code == 401
-        assert ana.post("/actuator/cubes").status_code == 403
-        assert ana.post("/database/tables/sales/rows", json=[{"amount": 1}]).status_code == 200
-    cubes, tables = (each for each in caplog.records if "these writes" in each.getMessage())
-    assert (cubes.levelname, tables.levelname) == ("INFO", "WARNING")
-    assert "POST /cubes/{cube}/branches" in cubes.getMessage()
-    assert "POST /database/tables/sales/delete, POST /database/tables/sales/rows." in tables.getMessage()
+def test_rules_without_methods_open_no_write(node: ApplicationContext) -> None:
+    nobody, ana = Client(node), Client(node, token="ana-0123456789abcdef")
+    assert nobody.post("/cubes/sales/query", json={"measures": ["amount"]}).status_code == 200
+    assert nobody.post("/cubes/sales/distribution/stop").status_code == 401
+    assert nobody.post("/cubes/sales/tables/sales/rows", json=[]).status_code == 401
+    assert nobody.post("/cubes/sales/branches", json={"name": "plan"}).status_code == 401
+    assert ana.post("/actuator/cubes").status_code == 403
+    assert ana.post("/database/tables/sales/rows", json=[{"amount": 1}]).status_code == 403

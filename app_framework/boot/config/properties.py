@@ -153,6 +153,13 @@ class Located(str):
         return located
 
 
+@dataclass(frozen=True, slots=True)
+class KeepsDefaults:
+    """Marks a list in which the items that starters give as defaults stay, after those of the application."""
+
+    per: str | None = None  # a key of the items. Own items replace the defaults that have the same value there
+
+
 class RelativeToOrigin:
     """Marks types whose text is relative to the folder of the file in which it was written."""
 

@@ -21,7 +21,14 @@ from app_framework._internal.installation import install_command
 from app_framework.boot.autowiring.forms import is_alias, unwrap
 from app_framework.boot.config.errors import ConfigProblem
 from app_framework.boot.config.missing_starters import KNOWN_STARTERS, MISSING_STARTER, OWNERS, describe_unowned
-from app_framework.boot.config.properties import ConfigProperties, Deprecated, RelativeToOrigin, kebab, prefix_of
+from app_framework.boot.config.properties import (
+    ConfigProperties,
+    Deprecated,
+    KeepsDefaults,
+    RelativeToOrigin,
+    kebab,
+    prefix_of,
+)
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, by_variable, dotted, edit_distance, segments
 from app_framework.boot.origin import Origin
 from app_framework.errors import near_matches
@@ -48,6 +55,7 @@ class Shape:
     located: bool = False  # whether text is a path relative to its file
     secret: bool = False  # whether the value, and everything in it, must not be shown
     deprecated: Deprecated | None = None  # the deprecation marker of the field
+    keeps_defaults: KeepsDefaults | None = None  # the marker of a list that starters add to
     description: str = ""  # the description of the field, for messages
 
     @cached_property
@@ -201,6 +209,8 @@ def shape_of(annotation: object, *metadata: object) -> Shape:
     for extra in metadata:
         if isinstance(extra, Deprecated):
             shape.deprecated = extra
+        elif isinstance(extra, KeepsDefaults):
+            shape.keeps_defaults = extra
         elif isinstance(extra, RelativeToOrigin):
             shape.located = True
     return shape
@@ -224,6 +234,7 @@ def joined(one: Shape, other: Shape) -> Shape:
         located=one.located or other.located,
         secret=one.secret or other.secret,
         deprecated=one.deprecated or other.deprecated,
+        keeps_defaults=one.keeps_defaults or other.keeps_defaults,
         description=one.description or other.description,
     )
 

@@ -2,31 +2,33 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.errors import near_matches
+from app_framework.database.versions.branches import MASTER
 from app_framework.security.access_rules import AccessRule, AccessRules, _is_lower
+from app_framework.security.unmatched_rules import (
+    Kind,
+    RuleProblem,
+    find_name_step,
+    find_unknown_names,
+    list_restricting,
+)
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import Table
 
-_logger = logging.getLogger(__name__)
 _TABLE_ROUTES = (("GET", "rows"), ("POST", "rows"), ("POST", "delete"))
-_NO_CUBES = ("explain", "query")
-"""The steps below `/cubes` that are routes for batches."""
 
 
 def check_renamed_tables(rules: Sequence[AccessRule], tables: Sequence[Table]) -> None:
-    """Refuse a rename that would leave a table without the protection of a rule for its former name.
+    """Refuse a rename that would leave a table without the protection of a node's rule for its former name.
 
     Raises:
         ModelError: it names each such rule.
     """
-    rules = [rule for rule in rules if rule.owner != "application"]
     renamed = [table for table in tables if table.renamed_from]
     if problems := [problem for table in renamed for problem in _list_lost_rules(rules, table)]:
         raise ModelError(problems)
@@ -34,7 +36,7 @@ def check_renamed_tables(rules: Sequence[AccessRule], tables: Sequence[Table]) -
 
 def _list_lost_rules(rules: Sequence[AccessRule], table: Table) -> Iterator[ModelProblem]:
     for rule in rules:
-        place = _find_table_step(rule)
+        place = find_name_step(rule, "table")
         steps = rule.path.split("/")
         # Case does not count in `renamed-from`, but it does in paths.
         if place is None or steps[place] == table.name or steps[place].casefold() != table.renamed_from.casefold():
@@ -52,7 +54,7 @@ def _list_lost_rules(rules: Sequence[AccessRule], table: Table) -> Iterator[Mode
 
 def _loses_protection(rules: Sequence[AccessRule], moved: AccessRule, method: str, path: str) -> bool:
     """Return whether a request needs less than a rule would demand with the new name, and no other rule names that."""
-    place = _find_table_step(moved)
+    place = find_name_step(moved, "table")
     assert place is not None, "the rule names a table"
     name = moved.path.split("/")[place]
     naming = (rule for rule in rules if rule.path.split("/")[place : place + 1] == [name])
@@ -63,45 +65,56 @@ def _loses_protection(rules: Sequence[AccessRule], moved: AccessRule, method: st
     return not has_groups or _is_lower(present.needs(method, path), moved.needs)
 
 
-def warn_of_unknown_targets(
-    rules: Sequence[AccessRule], tables: Collection[str], cubes: Collection[str] | None, *, is_distributed: bool
-) -> None:
-    """Warn of each rule for a table or a cube that the application does not declare.
+def list_unknown_targets(
+    rules: Sequence[AccessRule],
+    tables: Collection[str] | None,
+    cubes: Collection[str] | None,
+    *,
+    is_distributed: bool,
+    has_viewers: bool = False,
+) -> list[ModelProblem]:
+    """Return a problem for each rule that restricts a table or a cube that is not declared, or misspells `master`.
 
     Args:
-        rules: the access rules for the routes of the node.
-        tables: the names of the analytic tables.
+        rules: the access rules that are meant for the node.
+        tables: the names of the analytic tables; None to check only cubes.
         cubes: the names of the cubes; None if they are unknown.
         is_distributed: whether its cubes span nodes, which share their rules but declare other tables and cubes.
+        has_viewers: whether users without a role may read cubes.
     """
-    for rule in rules:
-        for kind, place, names in (("cube", _find_cube_step(rule), cubes), ("table", _find_table_step(rule), tables)):
-            name = None if place is None else rule.path.split("/")[place]
-            if name is None or names is None or name in names or rule.owner == "application":
-                continue
-            near = near_matches(name, names)
-            text = f"the access rule for {rule.path} names the {kind} {name!r}, which this node does not declare"
-            if is_distributed and not near:
-                _logger.info("%s. It has an effect only if another node has that %s", text, kind)
-            else:
-                _logger.warning("%s, so it protects nothing here%s", text, f". Did you mean: {near[0]}" if near else "")
+    problems: list[RuleProblem] = []
+    if cubes is not None:
+        problems += find_unknown_names(rules, "cube", cubes, may_be_elsewhere=is_distributed, has_viewers=has_viewers)
+    if tables is not None:
+        problems += find_unknown_names(rules, "table", tables, may_be_elsewhere=is_distributed)
+        problems += find_unknown_names(rules, "branch", [MASTER], may_be_elsewhere=True)
+    return [ModelProblem(_locate(problem.rule), "INVALID_NAME", problem.text) for problem in problems]
 
 
-def _find_table_step(rule: AccessRule) -> int | None:
-    """Return the place of the step that names an analytic table, None if the rule names none."""
-    match rule.path.split("/"):
-        case ["", "database" | "*", "tables", name, *_] if "*" not in name and name:
-            return 3
-        case ["", "cubes", _, "tables", name, *_] if "*" not in name and name:
-            return 4
-    return None
+def list_confused_tables(rules: Sequence[AccessRule], analytic: Collection[str]) -> list[ModelProblem]:
+    """Return a problem for each rule that names an analytic table at the path of a keyed table.
+
+    Args:
+        rules: the access rules that are meant for the node.
+        analytic: the names of the analytic tables, without those that a declared keyed table has too.
+    """
+    ruled = {_read_name(rule, "table") for rule in rules}
+    problems = []
+    for rule in list_restricting(rules):
+        name = _read_name(rule, "keyed table")
+        if name in analytic and name not in ruled and not rule.only_restricts:
+            text = (
+                f"the access rule for {rule.path} is for a keyed table, but {name!r} is an analytic one. Write"
+                f" /database/tables/{name}. If there is such a keyed table too, declare it in `tables`."
+            )
+            problems.append(ModelProblem(_locate(rule), "INVALID_NAME", text))
+    return problems
 
 
-def _find_cube_step(rule: AccessRule) -> int | None:
-    """Return the place of the step that names a cube, None if the rule names none."""
-    match rule.path.split("/"):
-        case ["", "cubes", name, *_] if "*" not in name and name not in ("", *_NO_CUBES):
-            return 2
-        case ["", "studio", "cubes", name, *_] if "*" not in name and name:
-            return 3
-    return None
+def _read_name(rule: AccessRule, kind: Kind) -> str | None:
+    place = find_name_step(rule, kind)
+    return None if place is None else rule.path.split("/")[place]
+
+
+def _locate(rule: AccessRule) -> tuple[str | int, ...]:
+    return () if rule.position is None else ("security", "access-rules", rule.position, "path")

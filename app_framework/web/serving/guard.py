@@ -20,16 +20,20 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.loopback import is_loopback
 from app_framework.web.application.paths import covers
-from app_framework.web.errors import ForeignRequestError, LoopbackOnlyError
+from app_framework.web.errors import ForeignRequestError, ForwardedRequestError, LoopbackOnlyError
 
 if TYPE_CHECKING:
     from starlette.types import Scope
 
+    from app_framework.security.rule_owners import NodeRules
     from app_framework.web.serving.cors import CorsPolicy
 
 _logger = logging.getLogger("app_framework.web.server")  # the name that users configure
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+_OF_PROXIES = (b"forwarded", b"x-real-ip")
+_OF_PEERS = b"x-forwarded-by"
+"""The header with which another node passes a request on. That node has checked where the request came from."""
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 
 
@@ -38,12 +42,10 @@ class RequestGuard:
 
     Args:
         allowed_hosts: further names and addresses of this node, with or without a port, from server.allowed-hosts.
-        cors: decides about the pages of other sites; None refuses all of them.
     """
 
-    def __init__(self, allowed_hosts: Iterable[str] = (), cors: CorsPolicy | None = None) -> None:
+    def __init__(self, allowed_hosts: Iterable[str] = ()) -> None:
         self._allowed = frozenset(split_host(name) for name in allowed_hosts)
-        self._cors = cors
         self._last_host: tuple[str | None, str | None] | None = None  # with the local address on which it was accepted
 
     def check(
@@ -53,7 +55,7 @@ class RequestGuard:
         own_address: str | None,
         *,
         has_credentials: bool = False,
-        own_cors: CorsPolicy | None = None,
+        policies: Sequence[CorsPolicy] = (),
     ) -> None:
         """Refuse a request of a foreign page.
 
@@ -62,7 +64,7 @@ class RequestGuard:
             origin: the ``Origin`` header. Programs send none, and reads do not need it.
             own_address: the local address of the connection.
             has_credentials: whether the request has credentials that a browser adds by itself.
-            own_cors: the policy of the application for this path, which may accept further origins.
+            policies: those that may accept pages of other sites for this path.
 
         Raises:
             ForeignRequestError: if the host is unknown or the origin is foreign.
@@ -75,10 +77,8 @@ class RequestGuard:
         self._last_host = host, own_address
         if origin is None or self._is_own_origin(origin, port, own_address):
             return
-        if own_cors is not None and own_cors.accepts(origin, has_credentials=has_credentials):
-            return
-        if self._cors is None or not self._cors.accepts(origin, has_credentials=has_credentials):
-            raise ForeignRequestError("Origin", origin, is_allowed=self._cors is not None and self._cors.allows(origin))
+        if not any(policy.accepts(origin, has_credentials=has_credentials) for policy in policies):
+            raise ForeignRequestError("Origin", origin, is_allowed=any(policy.allows(origin) for policy in policies))
 
     def _is_own(self, name: str, port: int | None, own_address: str | None) -> bool:
         return (
@@ -104,7 +104,7 @@ class RequestGuard:
 
 
 class LoopbackGuard:
-    """Keeps other machines from the endpoints of a node without users or tokens, whichever server listens for it.
+    """Serves the endpoints of a node without logins only to direct requests from this machine, under any server.
 
     It goes by the local address of the connection, which the operating system reports. The address of the client can
     come from a header. Test clients have a name in that place, and Unix sockets have a path or nothing.
@@ -112,28 +112,57 @@ class LoopbackGuard:
     Args:
         health_path: the path of the health endpoint, which every machine may read with the paths below it.
         probes: further paths of that endpoint.
+        rules: those for anyone say which requests a proxy may pass on.
     """
 
-    def __init__(self, health_path: str, probes: Iterable[str]) -> None:
+    def __init__(self, health_path: str, probes: Iterable[str], rules: NodeRules) -> None:
         self._health_path = health_path
         self._probes = frozenset(probes)
-        self._has_warned = False
+        self._rules = rules
+        self._logged: set[type[Exception]] = set()
 
-    def check(self, own_address: str | None, method: str, path: str) -> None:
-        """Refuse a request for an endpoint of the node.
+    def is_health(self, path: str) -> bool:
+        """Return whether a path belongs to the health endpoint."""
+        return path in self._probes or covers([self._health_path], path)
+
+    def check(self, own_address: str | None, proxy_sign: str | None, method: str, path: str) -> None:
+        """Refuse a request for an endpoint of the node, unless it is a health probe.
+
+        Args:
+            own_address: the local address of the connection.
+            proxy_sign: the result of `find_proxy_sign`.
+            method: the method of the request.
+            path: its path.
 
         Raises:
-            LoopbackOnlyError: if it has arrived on another address than loopback, and is not a health probe.
+            LoopbackOnlyError: if it has arrived on another address than loopback.
+            ForwardedRequestError: if a proxy has passed it on, and no access rule opens it.
         """
-        if own_address is None or not _is_network_address(own_address):
+        error: Exception
+        if own_address is not None and _is_network_address(own_address):
+            error = LoopbackOnlyError(own_address)
+        elif proxy_sign is not None and not self._rules.is_published(method, path):
+            error = ForwardedRequestError(proxy_sign)
+        else:
             return
-        if method in ("GET", "HEAD") and (path in self._probes or covers([self._health_path], path)):
+        if method in ("GET", "HEAD") and self.is_health(path):
             return
-        error = LoopbackOnlyError(own_address)
-        if not self._has_warned:
-            self._has_warned = True
+        if type(error) not in self._logged:
+            self._logged.add(type(error))
             _logger.warning("a request was refused: %s. The application's routes and health checks are served", error)
         raise error
+
+
+def find_proxy_sign(headers: Iterable[tuple[bytes, bytes]], http_version: str | None) -> str | None:
+    """Return what shows that a proxy has passed a request on, None for a direct request.
+
+    >>> find_proxy_sign([(b"x-real-ip", b"192.0.2.7")], "1.1"), find_proxy_sign([], "1.0"), find_proxy_sign([], "2")
+    ('the header x-real-ip', 'HTTP/1.0', None)
+    """
+    for name, _ in headers:
+        if name in _OF_PROXIES or (name.startswith(HEADER) and name != _OF_PEERS):
+            return f"the header {name.decode('latin-1')}"
+    return "HTTP/1.0" if http_version == "1.0" else None  # nginx sends it by default, and adds no header
 
 
 @lru_cache(maxsize=64)  # parsing addresses is slow

@@ -1,12 +1,11 @@
 """No access rule is lost in silence, by a rename or by a wrong name."""
 
-import logging
-
 import pytest
 
 from app_framework.database import ModelError, Table
-from app_framework.olap.access.rule_targets import check_renamed_tables, warn_of_unknown_targets
+from app_framework.olap.access.rule_targets import check_renamed_tables, list_confused_tables, list_unknown_targets
 from app_framework.security.properties import AccessRuleProperties
+from app_framework.security.rule_owners import list_node_rules
 
 pytestmark = pytest.mark.promise
 EMPLOYEES = [Table("employees", renamed_from="Staff")]
@@ -14,7 +13,7 @@ CLOSED = {"path": "/database/tables/staff/**", "role": "admin"}
 
 
 def read_rules(*rules):
-    return [AccessRuleProperties.model_validate(rule).rule() for rule in rules]
+    return [*list_node_rules(AccessRuleProperties.model_validate(rule).rule() for rule in rules)]
 
 
 @pytest.mark.parametrize(
@@ -54,19 +53,42 @@ def test_a_rename_that_keeps_the_protection_is_accepted(rules):
 @pytest.mark.parametrize(
     ("path", "is_distributed", "expected"),
     [
-        ("/database/tables/Plans/**", False, "the table 'Plans', which this node does not declare"),
+        ("/database/tables/Plans/**", False, "the table 'Plans', which is not declared"),
         ("/cubes/salaries/**", False, "the cube 'salaries'"),
         ("/studio/cubes/salaries/**", False, "the cube 'salaries'"),
         ("/cubes/sales/tables/notes/rows", False, "the table 'notes'"),
-        ("/cubes/sale/**", True, "Did you mean: sales"),
+        ("/cubes/sale/**", True, "Did you mean: /cubes/sales/**"),
+        ("/database/branches/Master", False, "Did you mean: /database/branches/master/**"),
+        ("/database/branches/quarter/**", False, ""),
         ("/cubes/world/**", True, ""),
         ("/cubes/query", False, ""),
         ("/cubes/*/tables/plans/**", False, ""),
         ("/database/tables/**", False, ""),
     ],
 )
-def test_a_rule_for_an_unknown_name_causes_a_warning(caplog, path, is_distributed, expected):
-    rules = read_rules({"path": path, "role": "admin"})
-    warn_of_unknown_targets(rules, ["plans"], ["sales"], is_distributed=is_distributed)
-    warnings = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
-    assert [expected in warning for warning in warnings] == ([True] if expected else [])
+def test_a_rule_that_restricts_an_unknown_name_is_refused(path, is_distributed, expected):
+    def check(role):
+        rules = read_rules({"path": path, "role": role})
+        return list_unknown_targets(rules, ["plans"], ["sales"], is_distributed=is_distributed)
+
+    assert [expected in problem.message for problem in check("admin")] == ([True] if expected else [])
+    assert check("anyone") == check("reader") == []
+
+
+def test_a_similar_name_of_another_node_is_accepted_beside_a_rule_for_the_own_one():
+    rules = read_rules(*({"path": f"/cubes/sales_{region}", "role": "admin"} for region in ("eu", "us")))
+    assert list_unknown_targets(rules[1:], [], ["sales_eu"], is_distributed=True) != []
+    assert list_unknown_targets(rules, [], ["sales_eu"], is_distributed=True) == []
+
+
+def test_a_rule_for_readers_restricts_beside_viewers_and_before_one_for_anyone():
+    rules = read_rules({"path": "/cubes/sale/**", "role": "reader"}, {"path": "/cubes/**", "role": "anyone"})
+    assert list_unknown_targets(rules, [], ["sales"], is_distributed=False) != []
+    assert list_unknown_targets(rules[:1], [], ["sales"], is_distributed=False, has_viewers=True) != []
+
+
+def test_an_analytic_table_at_the_path_of_a_keyed_one_is_refused():
+    rules = read_rules({"path": "/tables/plans/**", "role": "admin"})
+    (problem,) = list_confused_tables(rules, ["plans"])
+    assert "/database/tables/plans" in problem.message
+    assert list_confused_tables(rules, ["sales"]) == []

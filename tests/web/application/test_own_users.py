@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from typing import Any
 
@@ -52,31 +51,36 @@ def test_no_rule_of_the_application_opens_a_route_that_writes_or_administers(pat
 
 
 @pytest.mark.slow
-def test_a_rule_for_all_paths_still_publishes_cubes_and_the_start_says_so(caplog: pytest.LogCaptureFixture) -> None:
-    with caplog.at_level(logging.WARNING), serving([blog()], EVERYTHING, has_cubes=True) as client:
-        assert client.post("/cubes/sales/query", json=QUERY).status_code == 200
+def test_a_rule_for_all_paths_opens_only_the_application() -> None:
+    with serving([blog()], EVERYTHING, has_cubes=True) as client:
+        assert client.post("/cubes/sales/query", json=QUERY).status_code == 401
         assert client.post("/api/articles").status_code == 200
-    assert re.search(r"rule for /\*\* .* only read \(below .*/cubes.*`for: application`", caplog.text)
 
 
-def test_a_rule_for_the_api_does_not_show_the_cluster(caplog: pytest.LogCaptureFixture) -> None:
-    with serving([blog()], {"path": "/api/**", "role": "anyone"}) as client:
-        assert client.get("/api/cluster").status_code == 401
-    assert "It does not open the node's routes below /api/cluster" in caplog.text
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("path", "own"), [("/**", "/articles"), ("/api/**", "/api/articles"), ("/api/cluster/**", "/api/cluster/mine")]
+)
+def test_a_rule_for_own_routes_does_not_show_the_cluster(path: str, own: str) -> None:
+    with serving([blog(path=own)], {"path": path, "role": "anyone"}) as client:
+        assert [client.post(own).status_code, client.get("/api/cluster").status_code] == [200, 401]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("owner", "statuses"), [("application", [200, 401, 401]), ("node", [401, 200, 200])])
-def test_a_rule_can_say_whom_it_is_for(owner: str, statuses: list[int], caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize(("owner", "statuses"), [("application", [200, 401, 401]), ("node", [401, 200, 401])])
+def test_a_rule_can_say_whom_it_is_for(owner: str, statuses: list[int]) -> None:
     with serving([blog()], {**EVERYTHING, "for": owner}, has_cubes=True) as client:
         asked = ("/api/articles", None), ("/cubes/sales/query", QUERY), (ROWS, [{"city": "Graz", "amount": 1}])
         assert [client.post(path, json=body).status_code for path, body in asked] == statuses
-    assert "to say whose routes" not in caplog.text
 
 
 @pytest.mark.slow
 def test_rules_for_the_node_keep_working_beside_those_of_the_application() -> None:
-    rules = EVERYTHING, {"path": "/cubes/sales/**", "groups": ["sales"]}, {"path": ROWS, "role": "anyone"}
+    rules = (
+        EVERYTHING,
+        {"path": "/cubes/sales/**", "groups": ["sales"]},
+        {"path": ROWS, "role": "anyone", "methods": ["POST"]},
+    )
     with serving([blog()], *rules, has_cubes=True) as client:
         assert client.post(ROWS, json=[{"city": "Graz", "amount": 1}]).status_code == 200
         assert client.post("/cubes/sales/query", json=QUERY).status_code == 401

@@ -110,8 +110,8 @@ def test_websockets_follow_the_same_rules(listening: ContextRunner) -> None:
 def test_origins_have_wildcards(listening: ContextRunner, allowed: str, origin: str, answer: str | None) -> None:
     with listening.properties({"server.cors.allowed-origins": [allowed]}).run() as context:
         for got in (
-            httpx.get(f"{context.addresses['http']}/livez", headers={"Origin": origin}),
-            preflight(f"{context.addresses['http']}/livez", origin, "GET"),
+            httpx.get(f"{context.addresses['http']}/actuator/health", headers={"Origin": origin}),
+            preflight(f"{context.addresses['http']}/actuator/health", origin, "GET"),
         ):
             assert got.headers.get("access-control-allow-origin") == answer
 
@@ -126,10 +126,3 @@ def test_credentials_need_named_origins(listening: ContextRunner, origins: list[
 def test_what_is_not_an_origin_is_refused(listening: ContextRunner, origin: str) -> None:
     failure = listening.properties({"server.cors.allowed-origins": [origin]}).fails()
     assert f"{origin!r} is not an origin" in failure.description
-
-
-def test_a_node_for_every_page_without_logins_says_so(
-    listening: ContextRunner, caplog: pytest.LogCaptureFixture
-) -> None:
-    with listening.properties({"server.cors.allowed-origins": "*"}).run():
-        assert "nobody has to log in" in caplog.text

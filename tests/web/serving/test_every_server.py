@@ -127,9 +127,10 @@ def test_without_users_other_machines_cannot_reach_the_data(start: Start, name: 
     server = start(name, settings, host="0.0.0.0", FORWARDED_ALLOW_IPS="*")
     server.wait_until_ready()
     client = server.client
-    client.headers.update({"X-Forwarded-For": "127.0.0.1", "Host": "localhost"})
     remote = f"{own_address}:{server.port}"
     assert client.post("/database/tables/sales/delete", json={"where": {}}).is_success
+    client.headers.update({"X-Forwarded-For": "127.0.0.1", "Host": "localhost"})
+    assert client.post("/database/tables/sales/delete", json={"where": {}}).status_code == 403
     if name == "af run":
         with pytest.raises(httpx.ConnectError):
             client.get(f"http://{remote}/actuator/health")
@@ -159,7 +160,8 @@ def test_a_unix_socket_needs_no_users(start: Start, command: str) -> None:
     with tempfile.TemporaryDirectory() as folder:  # the path of a socket is short
         server = start(f"{command}{folder}/shop", uds=f"{folder}/shop")
         asyncio.run(until(lambda: "running on" in server.log.lower(), timeout_s=120))
-        assert server.client.get("/actuator", headers={"X-Forwarded-For": "192.0.2.7"}).is_success
+        assert server.client.get("/actuator").is_success
+        assert server.client.get("/actuator", headers={"X-Forwarded-For": "192.0.2.7"}).status_code == 403
 
 
 def stop_with_open_requests(server: Server, begin_stop: Callable[[], object]) -> int:

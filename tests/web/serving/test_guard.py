@@ -158,9 +158,9 @@ def test_another_node_is_no_exception(web: ContextRunner) -> None:
 
 
 def test_a_page_of_another_site_may_link_here(web: ContextRunner) -> None:
-    """A browser shows it no response; the origin of a read does not matter."""
+    """A browser that follows a link sends no origin."""
     with web.run() as context, Client(context) as client:
-        assert client.get("/studio", headers={"Origin": "https://other.example"}).status_code == 200
+        assert client.get("/studio", headers={"Referer": "https://other.example/"}).status_code == 200
 
 
 def test_with_users_any_host_may_be_read(web: ContextRunner) -> None:

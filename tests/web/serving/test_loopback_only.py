@@ -14,10 +14,13 @@ from typing import Any
 import pytest
 from fastapi import APIRouter, FastAPI, WebSocket
 from starlette.middleware import Middleware
+from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.boot import Application, ApplicationContext
-from app_framework.testing import ContextRunner
+from app_framework.security import AccessRules
+from app_framework.security.rule_owners import NodeRules
+from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
 from app_framework.web.errors import LoopbackOnlyError
 from app_framework.web.serving.guard import LoopbackGuard
@@ -49,7 +52,7 @@ def request(context: ApplicationContext, method: str, path: str, server: object 
         "scheme": "http",
         "path": path,
         "query_string": b"",
-        "headers": [(b"host", b"localhost"), (b"x-forwarded-for", b"127.0.0.1")],
+        "headers": [(b"host", b"localhost")],
         "client": ("127.0.0.1", 40000),
         "server": server,
         "extensions": {"websocket.http.response": {}},
@@ -86,7 +89,7 @@ def test_other_addresses_than_loopback_are_refused(node: ApplicationContext, add
 @pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1", "testserver", "/run/shop", None])
 def test_loopback_test_clients_and_unix_sockets_are_served(node: ApplicationContext, host: str | None) -> None:
     server = None if host is None else (host, None)
-    assert request(node, "GET", "/actuator/info", server, client=("192.0.2.7", 0)) == 200  # behind a proxy
+    assert request(node, "GET", "/actuator/info", server, client=("192.0.2.7", 0)) == 200
 
 
 def test_own_routes_and_health_probes_are_served_on_every_address(node: ApplicationContext) -> None:
@@ -158,4 +161,54 @@ def test_with_a_token_the_login_decides(web: ContextRunner) -> None:
 @pytest.mark.parametrize("address", ["0.0.0.0", "::", "[::]"])
 def test_a_server_that_reports_only_its_listening_address_is_named_as_the_reason(address: str) -> None:
     with pytest.raises(LoopbackOnlyError, match="does not report the address"):
-        LoopbackGuard("/actuator/health", ()).check(address, "GET", "/cubes")
+        LoopbackGuard("/actuator/health", (), NodeRules(AccessRules(), bool)).check(address, None, "GET", "/cubes")
+
+
+LOOPBACK = ("127.0.0.1", 8000)
+PROXIED = [
+    {"http_version": "1.0"},
+    *(
+        {"headers": [(b"host", b"localhost"), (name, b"127.0.0.1")]}
+        for name in (b"forwarded", b"x-forwarded-for", b"x-forwarded-host", b"x-forwarded-anything", b"x-real-ip")
+    ),
+]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("proxied", PROXIED)
+@pytest.mark.parametrize("server", [LOOPBACK, ("/run/shop", None)])
+def test_a_proxy_reaches_only_own_routes_and_health(node, server, proxied):
+    for method, path in [("GET", "/actuator/info"), ("POST", "/api/cluster/peer/join"), ("WS", "/actuator/info")]:
+        assert request(node, method, path, server, **proxied) == 403
+    served = [("POST", "/orders"), ("WS", "/news"), ("GET", "/actuator/health"), ("GET", "/readyz")]
+    assert [request(node, method, path, server, **proxied) for method, path in served] == [200, 101, 200, 200]
+
+
+@pytest.mark.promise
+def test_the_rule_in_the_refusal_lets_a_proxy_in_and_nobody_else(web, node):
+    proxy = {"X-Forwarded-For": "192.0.2.7"}
+    advice = re.search(r"\[\{path.*\}\]", Client(node).get("/actuator/info", headers=proxy).json()["detail"])[0]
+    with web.properties(EXPOSED).yaml(f"security.access-rules: {advice}").run() as context:
+        client = Client(context)
+        assert client.get("/actuator/info", headers=proxy).status_code == 200
+        assert client.post("/actuator/loggers/shop", headers=proxy, json={}).status_code == 403
+        assert client.get("/actuator/info", headers={"Host": "rebound.example"}).status_code == 403
+        assert request(context, "GET", "/actuator/info", NETWORK) == 403
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("allowed", ["*", "https://*", "https://*.*", "middleware"])
+def test_a_cors_wildcard_skips_the_routes_of_the_node(web, allowed):
+    runner = web.sources(router).properties(EXPOSED | {"server.cors.allowed-origins": ["https://named.example"]})
+    if allowed == "middleware":
+        runner = runner.sources(Middleware(CORSMiddleware, allow_origins=["*"], allow_methods=["*"]))
+    else:
+        runner = runner.properties({"server.cors.allowed-origins": [allowed, "https://named.example"]})
+    with runner.run() as context:
+        client = Client(context)
+        other = {"Origin": "https://other.example"}
+        assert "access-control-allow-origin" in client.post("/orders", headers=other).headers
+        assert client.get("/actuator/info", headers=other).status_code == 403
+        assert client.post("/actuator/loggers/shop", headers=other, json={}).status_code == 403
+        named = client.get("/actuator/info", headers={"Origin": "https://named.example"})
+        assert (named.status_code, "access-control-allow-origin" in named.headers) == (200, True)

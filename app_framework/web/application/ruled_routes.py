@@ -1,0 +1,131 @@
+"""Compares the access rules with the routes of the application and of the node, at the start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from app_framework.security import AccessRule, AccessRules
+from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.data_use import DataDeclarations
+from app_framework.security.errors import UnmatchedRulesError
+from app_framework.security.rule_owners import DATA_AREAS, NodeRules, list_node_rules
+from app_framework.security.unmatched_rules import (
+    Kind,
+    RoutePattern,
+    find_unknown_names,
+    find_unmatched_rules,
+    list_restricting,
+)
+from app_framework.web.app import Later, Routes
+
+if TYPE_CHECKING:
+    from app_framework.boot import EndpointRegistry, Environment
+    from app_framework.web.application.ownership import Owners
+
+_ANY_ROUTE = RoutePattern(("**",))
+_STORES: Mapping[Kind, str] = {"database": "documents.databases", "keyed table": "tables"}
+"""The settings that declare them. Requests can create others."""
+_RIGHTS = (
+    RoutePattern.of("/database/tables/{table}/rows", ["GET"]),
+    RoutePattern.of("/database/branches/{branch}", ["GET", "POST"]),
+)
+"""No route serves these, but their rules decide who reads the columns of a table, and who uses a branch."""
+_STEERING_MIDDLEWARE = "starlette.middleware.base"
+"""The only module of Starlette's middleware in which the application's own code sees a request."""
+
+
+class RuledRoutes:
+    """The routes that access rules can be meant for.
+
+    Args:
+        owners: knows the routes of the application.
+        route_sets: the routes of starters.
+        declarations: the routes that these declare, which are known without importing them.
+        registry: the endpoints of the actuator.
+    """
+
+    def __init__(
+        self, owners: Owners, route_sets: Sequence[Routes], declarations: DataDeclarations, registry: EndpointRegistry
+    ) -> None:
+        self._owners = owners
+        self._route_sets = route_sets
+        self._declarations = declarations
+        self._registry = registry
+
+    def check(self, rules: AccessRules, of_node: NodeRules, environment: Environment, *, has_viewers: bool) -> None:
+        """Refuse the rules that restrict, and match no route or misspell a document database or a keyed table.
+
+        Raises:
+            UnmatchedRulesError: it names each of them.
+        """
+        given = rules._given
+        restricting = list(list_restricting(given, has_viewers=has_viewers))
+        # On the node, a rule can cover more than its own path.
+        unmatched = [rule for rule in restricting if not self._matches_below(given, rule)]
+        problems = list(find_unmatched_rules(given, unmatched, self._list_routes))
+        for kind, section in _STORES.items():
+            declared = environment.get(section)
+            names = list(declared) if isinstance(declared, dict) else []
+            problems += find_unknown_names(of_node.list_meant_for_node(), kind, names, may_be_elsewhere=True)
+        if problems:
+            raise UnmatchedRulesError([(problem.rule.position, problem.text) for problem in problems])
+
+    def _matches_below(self, given: Sequence[AccessRule], rule: AccessRule) -> bool:
+        wider = [other for other in list_node_rules([rule]) if other != rule]
+        return bool(wider) and not any(find_unmatched_rules(given, wider, lambda _: self._of_node))
+
+    def _list_routes(self, rule: AccessRule) -> Iterator[RoutePattern]:
+        if rule.owner != "application":
+            yield from self._of_node
+        if rule.owner != "node" and self._owners.sources.has_routes:
+            yield from self._of_application
+            if self._may_serve_more(rule):
+                yield _ANY_ROUTE
+
+    @cached_property
+    def _of_node(self) -> list[RoutePattern]:
+        registry = self._registry
+        routes = [RoutePattern.of(path, [method]) for method, path in self._declarations.routes]
+        routes += [RoutePattern.of(f"{registry.base_path}/{name}/{{rest:path}}") for name in registry.endpoints]
+        routes += map(RoutePattern.of, (registry.base_path, *registry.additional_paths))
+        for route_set in self._route_sets:
+            routes += _list_undeclared(route_set, skipped=registry.base_path)
+        present = {route.get_step(0) for route in routes}
+        if "database" in present:
+            routes += _RIGHTS
+        # Nodes share their rules, and another one may have the starter that this one lacks.
+        return [*routes, *(RoutePattern((area, "**")) for area in DATA_AREAS - present)]
+
+    @cached_property
+    def _of_application(self) -> list[RoutePattern]:
+        return [
+            RoutePattern.of(route.path if route.app is None else f"{route.path}/{{rest:path}}", route.methods)
+            for route in self._owners.tree
+            if not route.inner
+        ]
+
+    def _may_serve_more(self, rule: AccessRule) -> bool:
+        """Return whether a front end, or middleware that answers or rewrites requests, can serve paths of a rule."""
+        tree = self._owners.tree
+        sources = self._owners.sources
+        layers = [*sources.outer, *sources.inner]
+        layers += [layer for route in tree for layer in getattr(route.app, "user_middleware", ())]
+        modules = {getattr(layer.cls, "__module__", "") for layer in layers}
+        if any(module == _STEERING_MIDDLEWARE or not module.startswith("starlette.") for module in modules):
+            return True
+        path = rule.path.removesuffix("/**").replace("*", "1") or "/"
+        return tree.has_frontend({"type": "http", "method": "GET", "path": path, "headers": []})
+
+
+def _list_undeclared(route_set: Routes, skipped: str) -> Iterable[RoutePattern]:
+    """Return the routes of a starter that its `data_use` may lack. A router is never imported for this."""
+    if not isinstance(route_set.router, Later):
+        from fastapi.routing import iter_route_contexts
+
+        routes = iter_route_contexts(route_set.router.routes)
+        return [RoutePattern.of(route.path or "", route.methods or (WEBSOCKET,)) for route in routes]
+    if route_set.data_use or skipped in route_set.router.below:
+        return []
+    return [RoutePattern.of(f"{prefix}/{{rest:path}}") for prefix in route_set.router.below]
