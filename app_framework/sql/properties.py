@@ -89,7 +89,7 @@ class SqlProperties(ConnectionProperties, prefix=SECTION):
     @model_validator(mode="after")
     def _check(self) -> SqlProperties:
         if self.model_fields_set and self.url is None and not self.databases:
-            raise ValueError("has no `url`. Set sql.url, such as postgresql://shop@db.example.com/shop")
+            raise ValueError("has no `url`. Set sql.url, such as postgresql://db.example.com/shop")
         for name, database in self.databases.items():
             if name in RESERVED:
                 raise ValueError(f"must not call a database {name!r}, which stands for that of sql.url")

@@ -19,7 +19,8 @@ from app_framework.boot.actuator.endpoint import (
 )
 from app_framework.boot.config.bound_values import plain_output
 from app_framework.boot.config.environment import Environment, UnknownPropertyError
-from app_framework.boot.config.errors import MASK, ConfigurationError
+from app_framework.boot.config.errors import ConfigurationError
+from app_framework.boot.config.masking import MASK
 from app_framework.boot.config.properties import ConfigProperties, prefix_of
 from app_framework.boot.management.health_service import HealthGroup, HealthReport, HealthService
 from app_framework.boot.management.log_format import LEVELS

@@ -18,7 +18,8 @@ from pydantic.errors import PydanticSchemaGenerationError, PydanticUserError
 from pydantic.fields import FieldInfo
 from pydantic_core import ErrorDetails, InitErrorDetails
 
-from app_framework.boot.config.errors import MASK, ConfigProblem, scrub
+from app_framework.boot.config.errors import ConfigProblem
+from app_framework.boot.config.masking import MASK, scrub
 from app_framework.boot.config.nested_defaults import NestedDefaults
 from app_framework.boot.config.properties import (
     DURATION_HINT,

@@ -13,7 +13,7 @@ from typing import Any
 from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
 from pydantic_core import to_jsonable_python
 
-from app_framework.boot.config.errors import MASK
+from app_framework.boot.config.masking import MASK
 from app_framework.boot.config.properties import (
     ConfigProperties,
     format_duration,

@@ -8,7 +8,8 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from app_framework.boot.config.errors import ConfigProblem, is_secret_name
+from app_framework.boot.config.errors import ConfigProblem
+from app_framework.boot.config.masking import is_secret_name
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, dotted
 from app_framework.boot.config.shape import ANYTHING, Shape
 from app_framework.boot.config.text_values import text_value

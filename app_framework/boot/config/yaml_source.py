@@ -16,7 +16,8 @@ from typing import Any
 
 import yaml
 
-from app_framework.boot.config.errors import MASK, ConfigProblem, is_secret_name, scrub_line
+from app_framework.boot.config.errors import ConfigProblem
+from app_framework.boot.config.masking import MASK, is_secret_name, names_headers, scrub_line
 from app_framework.boot.config.property_source import ConfigValue, dotted, empty
 from app_framework.boot.config.scalars import plain_scalar
 from app_framework.boot.origin import Origin
@@ -461,7 +462,7 @@ def snippet(text: str, line: int, column: int) -> str:
 def _shown(lines: list[str], number: int) -> str:
     """Return a line as it may be shown. A line that continues a secret of an earlier line is masked completely."""
     line = lines[number - 1].replace("\t", " ")
-    if any(is_secret_name(key) for key in _find_keys_above(lines, number)):
+    if any(is_secret_name(key) or names_headers(key) for key in _find_keys_above(lines, number)):
         return " " * _measure_indent(line) + MASK
     return scrub_line(line)[:_SHOWN_WIDTH]
 

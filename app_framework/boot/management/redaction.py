@@ -15,15 +15,16 @@ import json
 import math
 import re
 import threading
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
-from urllib.parse import quote, quote_plus
+from urllib.parse import quote, quote_plus, unquote
 
-from app_framework.boot.config.errors import MASK, is_secret_name, scrub
+from app_framework.boot.config.masking import MASK, find_embedded_secrets, is_secret_name, mask_urls
 from app_framework.boot.failure import FailureAnalysis, FailureReport
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment
+    from app_framework.boot.config.property_source import KeyPath
 
 DEPTH_MAX = 20
 """The maximum depth of masked values. Deeper ones, which may contain themselves, are shown as text."""
@@ -31,6 +32,8 @@ DEPTH_MAX = 20
 _PLACEHOLDER = re.compile(r"\$\{([^:{}]+)(?::[^{}]*)?\}")
 _TEXT_LENGTH_MIN = 4
 _NUMBER_LENGTH_MIN = 6
+_EMBEDDED_LENGTH_MIN = 8
+_WORD = re.compile(r"[A-Za-z_-]{,15}")
 _WORD_ONLY_BELOW = 5
 """The length below which a secret is masked only as a whole word. Otherwise `pw` would hide half of `httpw`."""
 
@@ -55,10 +58,10 @@ class Redactor:
             self._pattern = re.compile("|".join(_build_pattern(text) for text in longest_first))
 
     def mask(self, text: str) -> str:
-        """Return `text` with every known secret, and every password in a URL, replaced by ``******``."""
+        """Return `text` with every known secret, and the login and query of every URL, replaced by ``******``."""
         pattern = self._pattern
         masked = pattern.sub(MASK, text) if pattern else text
-        return scrub(masked) if "://" in masked else masked
+        return mask_urls(masked)
 
     def mask_value(self, value: object, *, depth: int = DEPTH_MAX) -> object:
         """Return a value that JSON can represent, with secrets masked in every text and number.
@@ -112,14 +115,35 @@ def known_secrets(environment: Environment) -> frozenset[str]:
     found: set[str] = set()
     for source in environment.sources:
         for path, leaf in source.root.leaves():  # by path, which is faster than by dotted name
-            if not path or not environment.is_secret(path):
+            if not path:
                 continue
             written = leaf.plain()
+            has_placeholder = isinstance(written, str) and "${" in written
+            found.update(_find_secrets(environment, path, written))
+            if not has_placeholder and not environment.is_secret(path):
+                continue
             used = environment.get(path)
-            found.update(str(value) for value in (written, used) if _is_distinctive(value))
-            if isinstance(written, str) and isinstance(used, str) and "${" in written:
-                found.update(_extract_secret_parts(written, used))
+            found.update(_find_secrets(environment, path, used))
+            if has_placeholder and isinstance(used, str) and environment.is_credential(path):
+                found.update(_extract_secret_parts(str(written), used))
     return frozenset(found)
+
+
+def _find_secrets(environment: Environment, path: KeyPath, value: object) -> Iterator[str]:
+    """Yield the secrets in a value. A placeholder can stand for a whole map or list."""
+    if isinstance(value, Mapping):
+        for key, inner in value.items():
+            yield from _find_secrets(environment, (*path, str(key)), inner)
+    elif isinstance(value, list | tuple):
+        for position, inner in enumerate(value):
+            yield from _find_secrets(environment, (*path, position), inner)
+    elif _is_distinctive(value):
+        if environment.is_credential(path):
+            yield str(value)
+        for part in find_embedded_secrets(str(value)):
+            # A plain word may be anything else too, as in postgres:postgres@localhost or key=region.
+            if len(part) >= _EMBEDDED_LENGTH_MIN and not _WORD.fullmatch(part):
+                yield from (part, unquote(part))
 
 
 def _is_distinctive(value: object) -> bool:

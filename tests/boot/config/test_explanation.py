@@ -154,7 +154,7 @@ def test_secrets_are_masked_by_type_by_name_and_by_descent(folder: ConfigFolder)
             shown.append(str(environment.explain(key)))
     shown.append(str(environment.mask("vault", environment.get("vault"))))
     assert "hunter2" not in " ".join(shown)
-    assert environment.mask("vault.url", environment.get("vault.url")) == "https://ana:******@example.org/x"
+    assert environment.mask("vault.url", environment.get("vault.url")) == "https://******@example.org/x"
     assert environment.mask("vault.plain", environment.get("vault.plain")) == "******"
 
 

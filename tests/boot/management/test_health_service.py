@@ -104,7 +104,7 @@ def test_an_exception_counts_as_down_with_its_class_and_message_but_no_secret() 
     report = check(HealthService({"x": failing}, redactor=Redactor(["canary-secret"])), "x")
     assert report is not None
     assert report.status is Status.DOWN
-    assert report.details == {"error": "ConnectionError: refused for ****** at nats://me:******@host"}
+    assert report.details == {"error": "ConnectionError: refused for ****** at nats://******@host"}
 
 
 def test_a_late_indicator_gets_its_reason_although_the_timer_is_ahead_of_the_clock() -> None:

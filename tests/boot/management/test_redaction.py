@@ -49,7 +49,7 @@ def test_the_longer_of_two_secrets_is_masked_whole() -> None:
 
 def test_passwords_in_urls_are_masked_without_being_known() -> None:
     """Nobody declared them secret, yet they are."""
-    assert Redactor().mask("nats://ana:hunter2@example.org") == "nats://ana:******@example.org"
+    assert Redactor().mask("nats://ana:hunter2@example.org") == "nats://******@example.org"
 
 
 def test_values_are_masked_in_depth_and_keep_their_types() -> None:

@@ -6,7 +6,7 @@ import json
 import re
 from datetime import UTC, datetime
 
-from app_framework.boot.config.errors import MASK
+from app_framework.boot.config.masking import MASK
 
 _UNITS = (("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1))
 

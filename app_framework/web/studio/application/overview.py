@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from app_framework.boot.config.errors import MASK
+from app_framework.boot.config.masking import MASK
 from app_framework.web.studio.application.section import BASE
 from app_framework.web.studio.application.visit import Json, Visit
 
