@@ -24,7 +24,7 @@ from pkgutil import resolve_name
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from app_framework._internal.files.disk import is_full, temporary_files
+from app_framework._internal.files.disk import hold_data_folder, is_full, temporary_files
 from app_framework._internal.system.event_loops import create_runner, is_uvloop
 from app_framework._internal.wrong_names import explain_arguments, refuse_attribute
 from app_framework.boot.actuator import EndpointRegistry
@@ -274,7 +274,7 @@ async def _serve(
     if before_start is not None:
         before_start(context)
     data_folder = context.environment.bind(AppProperties).data_dir
-    with signals.stopping_in_order(), temporary_files(data_folder):
+    with signals.stopping_in_order(), hold_data_folder(data_folder), temporary_files(data_folder):
         async with context:
             for line in _summarize_startup(context).splitlines():
                 _logger.info(line)

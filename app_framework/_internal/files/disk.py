@@ -20,6 +20,8 @@ MEGABYTE = 1 << 20
 RESERVE_BYTES_MAX = 16 * MEGABYTE
 RESERVE_PART = 16
 """The part of a small disk that is reserved: one sixteenth."""
+DATA_ROOT = ".app"
+"""The folder in a project that has the default data folders."""
 TEMPORARY = "tmp"
 """The folder of temporary files in the data folder."""
 KEEP_EVERY_S = 10.0
@@ -70,7 +72,7 @@ class DiskReserve:
 
     def take(self) -> None:
         """Reserve the space again that a start has left. A node without a reserve gets it when there is plenty."""
-        if not self._folder.is_dir() or [child.name for child in self._folder.iterdir()] == [TEMPORARY]:
+        if not self._folder.is_dir() or all(child.name == TEMPORARY for child in self._folder.iterdir()):
             return
         wanted = self._size()
         free = shutil.disk_usage(self._folder).free
@@ -83,6 +85,40 @@ class DiskReserve:
 
     def _size(self) -> int:
         return min(RESERVE_BYTES_MAX, shutil.disk_usage(self._folder).total // RESERVE_PART)
+
+
+def create_private_folder(folder: Path) -> list[Path]:
+    """Create a folder for data that only its owner can enter. One that exists keeps its mode.
+
+    Returns:
+        the folders that were missing, the innermost first.
+    """
+    missing = [path for path in (folder, *folder.parents) if not path.exists()]
+    for path in reversed(missing):
+        is_private = path == folder or path.name == DATA_ROOT  # other parents may be shared with other users
+        path.mkdir(mode=0o700 if is_private else 0o777, exist_ok=True)
+    return missing
+
+
+@contextmanager
+def hold_data_folder(folder: Path) -> Iterator[None]:
+    """Create the data folder before any component does so with another mode. Remove it again if it stays empty."""
+    with ExitStack() as stack:
+        created: list[Path] = []
+        descriptor = None
+        with suppress(OSError):  # a node that stores nothing also runs on a read-only disk
+            created = create_private_folder(folder.absolute())
+            if CAN_LOCK_FOLDERS:
+                descriptor = os.open(folder, os.O_RDONLY)
+                stack.callback(os.close, descriptor)
+                lock_shared(descriptor)  # another process, such as a second worker, must not remove it meanwhile
+        try:
+            yield
+        finally:
+            if descriptor is None or _is_ours(descriptor):
+                with suppress(OSError):  # it has files
+                    for path in created:
+                        path.rmdir()
 
 
 @contextmanager
@@ -119,9 +155,8 @@ def _temporary_folder(folder: Path) -> Iterator[None]:
             os.environ.pop("TMPDIR", None)
             tempfile.tempdir = None
         if _is_ours(opened):
-            with suppress(OSError):  # the data folder has other files
+            with suppress(OSError):  # it has files
                 folder.rmdir()
-                folder.parent.rmdir()
     finally:
         os.close(opened)
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Literal
 
 from pydantic import field_validator
 
+from app_framework._internal.files.disk import DATA_ROOT
 from app_framework._internal.system.event_loops import import_uvloop
 from app_framework.boot.config.properties import ConfigPath, ConfigProperties, Duration, Field
 
@@ -100,8 +101,8 @@ class AppProperties(ConfigProperties, prefix="app"):
     name: str = Field(default="application", min_length=1, description="Name of the application.")
     version: str | None = Field(default=None, description="Version of the application.")
     data_dir: ConfigPath = Field(
-        default_factory=lambda validated: Path(".app") / validated["name"],
-        description="Folder for all data of this node. Default: `.app/<name>`.",
+        default_factory=lambda validated: Path(DATA_ROOT) / validated["name"],
+        description="Folder for all data of this node. It is created with mode 700. Default: `.app/<name>`.",
     )
     begin_empty: str = Field(
         default="",
