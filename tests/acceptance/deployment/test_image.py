@@ -31,6 +31,7 @@ security:
 def test_an_image_runs_the_project_without_root_and_has_no_secrets(builder: Builder, project: Path) -> None:
     needed = ["pricing.py", "shop/routes/orders.py", "shop/build/cart.py", "templates/mail.html", "config/a.yml"]
     private = [".env", ".git/config", ".venv/x.py", ".app/shop.db", "kubernetes/secrets.env", "tls/node.key"]
+    private += ["shop.duckdb", "shop.duckdb.wal", "data/usage.db", "data/usage.db-wal", "backups/nodes/shop/part"]
     for name in (*needed, *private):
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).touch()
@@ -59,7 +60,7 @@ def running(image: Image, log: Path) -> Iterator[Callable[[str], str]]:
     with ExitStack() as stack:
         add_network(network, stack)
         with log.open("w") as output:
-            command = [*inside, "env", USERS, *image.config["Cmd"]]
+            command = [*inside, "env", USERS, "APP_SERVER_SSL_ENABLED=false", *image.config["Cmd"]]
             process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         stack.callback(process.wait)
         stack.callback(kill_processes, network)

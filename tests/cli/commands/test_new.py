@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.metadata
 import json
+import os
 import re
 import shutil
 import signal
@@ -14,6 +15,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from importlib.metadata import Distribution
+from importlib.resources import files
 from pathlib import Path
 from typing import Any
 
@@ -156,6 +158,29 @@ def test_the_dockerfile_follows_the_common_rules_for_images(folder: Path, kind: 
     assert names.index("USER") < names.index("CMD"), "the application must not run as root"
     assert names.index("RUN") < steps.index(["COPY", ". ./"]), "a change must not install again"
     assert all("--no-cache-dir" in step for _, step in steps if "pip install" in step)
+
+
+@pytest.mark.promise
+@pytest.mark.skipif(shutil.which("git") is None, reason="needs git: apt-get install git")
+@pytest.mark.parametrize("templates", ["project", "starter"])
+def test_git_leaves_out_secrets_data_and_backups(tmp_path: Path, templates: str) -> None:
+    private = [".env", ".env.prod", "deploy/secrets.env", "tls/node.key", "secrets/info/password", ".app/shop/a"]
+    private += ["shop.duckdb", "shop.duckdb.wal", "data/usage.db", "data/usage.db-wal", "backups/nodes/shop/part"]
+    needed = [".env.example", "application.yml", "data/orders.csv", "shop/secrets/routes.py", "shop/backups/job.py"]
+    template = files("app_framework.cli") / "templates" / templates / "dot-gitignore.template"
+    (tmp_path / ".gitignore").write_text(template.read_text())
+    git = ["git", "-c", f"core.excludesFile={os.devnull}", "-C", str(tmp_path)]
+    subprocess.run([*git, "init", "--quiet"], check=True, capture_output=True)
+    ignored = subprocess.run([*git, "check-ignore", *private, *needed], check=True, capture_output=True, text=True)
+    assert ignored.stdout.split() == private
+
+
+def test_an_image_neither_allows_plain_logins_nor_gets_databases() -> None:
+    templates = files("app_framework.cli") / "templates" / "project"
+    steps = [line for line in (templates / "Dockerfile.template").read_text().splitlines() if not line.startswith("#")]
+    assert "ssl" not in "".join(steps).lower()
+    ignored = (templates / "dot-dockerignore.template").read_text().splitlines()
+    assert {"**/.env*", "**/*.db", "**/*.duckdb", "**/*.duckdb.*", "backups"} <= set(ignored)
 
 
 @pytest.mark.slow
