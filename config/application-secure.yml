@@ -1,6 +1,6 @@
 # For a node that others can reach: everybody logs in, and whoever did sees what is behind "UP".
-#   ADMIN_PASSWORD=... af run --profile secure                          on this machine
-#   ADMIN_PASSWORD=... BIND_ADDRESS=0.0.0.0 af run --profile secure     and from others; see docs/how-to/secure-a-node.md
+#   ADMIN_PASSWORD=... af run --profile secure
+# For other machines, add BIND_ADDRESS=0.0.0.0 and APP_SERVER_SSL_CERTIFICATE=node.pem; see docs/how-to/secure-a-node.md
 # A cluster needs a secret of its own as well: cluster: {secret: "${CLUSTER_SECRET}"}, made with `af security secret`.
 server:
   address: "${BIND_ADDRESS:127.0.0.1}"

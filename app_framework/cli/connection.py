@@ -147,8 +147,7 @@ def use_configured_node(connection: Connection, given: Mapping[str, Any]) -> Con
         )
     host = f"{environment.get('server.address', '127.0.0.1')}".strip("[]")
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - nothing listens here
-    is_enabled = f"{environment.get('server.ssl.enabled', True)}".lower() not in ("false", "no", "off", "0")
-    scheme = "https" if is_enabled and environment.get("server.ssl.certificate") else "http"
+    scheme = "https" if environment.get("server.ssl.certificate") else "http"
     return replace(connection, url=f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}")
 
 

@@ -199,7 +199,7 @@ def _choose_address(
     """Return the address to listen on: its own, or that of the HTTP server."""
     origin = environment.origin(f"{SECTION}.address" if properties.address else "server.address")
     wanted = properties.address or http.address
-    address = safe_address(wanted, str(origin), secured=secured, encrypted=True, section=SECTION)
+    address = safe_address(wanted, str(origin), secured=secured, section=SECTION)
     if properties.tls(http.ssl) is None and not is_loopback(address):
         _logger.warning(
             "the SQL endpoint has no certificate, so users of other machines cannot log in there. Set "

@@ -15,6 +15,7 @@ UserError
 │   └── TooManyValuesError   TOO_LARGE: a JSON body has too many values
 FrameworkError
 ├── AddressUnavailableError  the node cannot listen on the configured address
+├── PlainLoginError          FORBIDDEN: passwords and tokens would cross the network without encryption
 ├── PortInUseError           another process holds the port
 ├── UndecidedRoutesError     the source code does not decide which scanned routers and applications are served
 ├── OverloadedError          OVERLOADED: too many requests at a time; names the property
@@ -288,6 +289,19 @@ class StoppingError(ServiceUnavailableError):
 
 SERVERS = {"management.server": "management server", "server": "web server", "sql-endpoint": "SQL endpoint"}
 """The servers of a node by their sections of the configuration."""
+
+
+@dataclass(eq=False)
+class PlainLoginError(FrameworkError):
+    """Raised when a node with logins would speak plain HTTP to other machines, and no setting allows that."""
+
+    code = "FORBIDDEN"
+
+    description: str  # the address, and the danger
+    action: str  # the settings that end it
+
+    def __str__(self) -> str:
+        return f"{self.description} {self.action}"
 
 
 @dataclass(eq=False)

@@ -156,6 +156,16 @@ class ManagementServerProperties(ConfigProperties, prefix="management.server"):
         return address, self.port
 
 
+def _check_certificate_is_used(ssl: SslProperties) -> SslProperties:
+    """Refuse a leftover ``false``, as in a shared file, with which a node would ignore its certificate."""
+    if ssl.certificate is not None and not ssl.enabled:
+        raise ValueError(
+            "has a certificate, but server.ssl.enabled is false, so the node would speak plain HTTP. Remove "
+            "server.ssl.enabled, or set it to true"
+        )
+    return ssl
+
+
 class ServerProperties(ConfigProperties, prefix="server"):
     """The HTTP server of this node."""
 
@@ -167,7 +177,8 @@ class ServerProperties(ConfigProperties, prefix="server"):
     address: HostAddress = Field(
         default="127.0.0.1",
         description="Address to listen on; `::` stands for all, of IPv4 and IPv6. Anything but loopback needs users or "
-        "tokens; without, it is 127.0.0.1.",
+        "tokens; without, it is 127.0.0.1. With them, it needs `server.ssl.certificate` or "
+        "`server.ssl.enabled: false`.",
     )
     port: int = Field(default=defaults.PORT, ge=0, le=65535, description="Port to listen on; 0 takes any free one.")
     allowed_hosts: tuple[str, ...] = Field(
@@ -178,7 +189,9 @@ class ServerProperties(ConfigProperties, prefix="server"):
         "under other names and from pages of other origins. Without users or tokens, reads under other names answer "
         "403 too, except health.",
     )
-    ssl: SslProperties = Field(default_factory=SslProperties, description="HTTPS.")
+    ssl: Annotated[SslProperties, AfterValidator(_check_certificate_is_used)] = Field(
+        default_factory=SslProperties, description="HTTPS."
+    )
     cors: CorsProperties = Field(
         default_factory=CorsProperties, description="Pages of other sites that may use this node."
     )

@@ -19,6 +19,7 @@ SIZE = 5_000_000
 NAMES = ("node-a", "node-b")
 SETTINGS = """
 security: {users: {ana: {password: ana-ana-ana-ana, roles: [admin]}}}
+server.ssl.enabled: false
 cluster: {id: shop, secret: 0123456789abcdef0123456789abcdef}
 """
 

@@ -86,7 +86,7 @@ def test_an_address_of_another_machine_names_its_setting() -> None:
     """Not only the words of the operating system."""
     users = {"security.users.ana": {"password": "ana-pass-1234", "roles": ["reader"]}}
     node = ContextRunner([WebAutoConfiguration, SecurityAutoConfiguration]).properties(users)
-    failure = node.properties({"server.port": 0, "server.address": "::2"}).fails()
+    failure = node.properties({"server.port": 0, "server.address": "::2", "server.ssl.enabled": False}).fails()
     assert "could not listen on ::2, port 0 (server.address, " in failure.description
     assert "an address of this machine" in failure.action
 

@@ -416,15 +416,14 @@ def test_without_users_the_documentation_knows_no_schemes(web: ContextRunner) ->
     assert "securitySchemes" not in schema["components"]
 
 
-def test_a_secured_node_listens_where_configured(
-    secured_listening: ContextRunner, caplog: pytest.LogCaptureFixture
-) -> None:
-    """Beyond loopback, with a word about what HTTP does not hide."""
-    with secured_listening.properties({"server.address": "0.0.0.0"}).run() as context:
+def test_a_secured_node_listens_where_configured(secured_listening: ContextRunner) -> None:
+    """Beyond loopback, if the configuration says that plain HTTP is meant."""
+    everywhere = secured_listening.properties({"server.address": "0.0.0.0"})
+    assert "Set server.ssl.certificate" in everywhere.fails().action
+    with everywhere.properties({"server.ssl.enabled": False}).run() as context:
         url = context.addresses["http"]
         assert httpx.get(f"{url}/cubes").status_code == 401
         assert httpx.get(f"{url}/whoami", auth=ANA).json() == "ana"
-    assert any("TLS" in record.getMessage() for record in caplog.records)
 
 
 def test_an_unsecured_node_does_not(listening: ContextRunner, caplog: pytest.LogCaptureFixture) -> None:

@@ -310,29 +310,16 @@ def _bind_management(address: str, port: int, taken: int) -> socket.socket:
     return listener
 
 
-def safe_address(
-    address: str, where: str, *, secured: bool = False, encrypted: bool = False, section: str = "server"
-) -> str:
+def safe_address(address: str, where: str, *, secured: bool = False, section: str = "server") -> str:
     """Return the address to listen on. Without logins this is loopback, whatever is configured.
 
     Args:
         address: the configured address.
         where: the place of the configuration, for the log.
         secured: whether requests need credentials.
-        encrypted: whether the server speaks HTTPS, or the configuration says that it need not.
         section: the section of the configuration that has the address.
     """
-    if is_loopback(address) or (secured and encrypted):
-        return address
-    if secured:
-        _logger.warning(
-            "%s.address %s (%s): this server speaks HTTP, so passwords and data can be read on their way. Set "
-            "server.ssl.certificate. If you trust the network, or a proxy with TLS is in front, write "
-            "server.ssl.enabled: false",
-            section,
-            address,
-            where,
-        )
+    if secured or is_loopback(address):
         return address
     _logger.warning(
         "%s.address %s (%s) is not used: without security a node listens on %s only. To reach it from other "

@@ -177,6 +177,11 @@ def test_wrong_arguments_are_refused(distribution: DistributionTestHelper, argum
         distribution.cluster(**{"app": EMPTY, **arguments})
 
 
+def test_the_certificate_of_production_is_not_used(distribution: DistributionTestHelper) -> None:
+    (node,) = distribution.cluster(EMPTY, nodes=1, properties={"server.ssl.certificate": "production.pem"})
+    assert node.client.get("/actuator/health").json()["status"] == "UP"
+
+
 def test_wrong_calls_are_refused(distribution: DistributionTestHelper) -> None:
     with pytest.raises(ValueError, match=r"call `distribution.cluster\(app\)` first"):
         distribution.chaos()

@@ -147,7 +147,8 @@ def test_without_users_other_machines_cannot_reach_the_data(start: Start, name: 
 @pytest.mark.acceptance
 @pytest.mark.parametrize("name", SERVERS)
 def test_with_a_token_other_machines_log_in(start: Start, name: str, own_address: str) -> None:
-    server = start(name, f"security.tokens.ops: {{token: {TOKEN}, roles: [admin]}}", host="0.0.0.0")
+    settings = f"security.tokens.ops: {{token: {TOKEN}, roles: [admin]}}\nserver.ssl.enabled: false"
+    server = start(name, settings, host="0.0.0.0")
     server.wait_until_ready()
     url = f"http://{own_address}:{server.port}/actuator"
     assert server.client.get(url).status_code == 401
