@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import logging
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -50,8 +49,6 @@ lazy_exports(
     },
 )
 
-_logger = logging.getLogger(__name__)
-
 COMPANY_LOGIN = "app_framework.login.company:CompanyLogin"
 BROWSER_SESSIONS = "app_framework.login.browser_sessions:BrowserSessions"
 
@@ -88,15 +85,6 @@ class CompanyLoginAutoConfiguration:
         from app_framework.login.provider import IdentityProvider
 
         assert properties.oidc is not None, "the condition has found it"
-        open_roles = [role for role, groups in properties.roles.items() if EVERYBODY in groups]
-        if open_roles and not properties.oidc.allowed_domains:
-            _logger.warning(
-                'security.roles gives the role %s to "*", which is every account at %s. At a public provider such as '
-                "Google, that means anyone. Set security.oidc.allowed-domains to the domains of your company, "
-                'or to "*" if the provider knows only your own people',
-                ", ".join(open_roles),
-                properties.oidc.issuer,
-            )
         provider = IdentityProvider(properties.oidc.issuer, environment.bind(AppProperties).data_dir / PROVIDER_FILE)
         try:
             yield CompanyLogin(provider, properties.oidc, properties)

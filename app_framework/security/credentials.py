@@ -72,6 +72,26 @@ def is_token_hash(text: str) -> bool:
     return _TOKEN_HASH.match(text) is not None
 
 
+def check_distinct_tokens(tokens: Iterable[tuple[str, str]]) -> None:
+    """Refuse a token that two programs share, because one of them would get the rights of the other.
+
+    Args:
+        tokens: the name of each program, and its token or the hash of it.
+
+    Raises:
+        ValueError: two tokens have the same value.
+    """
+    names_by_hash: dict[str, str] = {}
+    for name, token in tokens:
+        token_hash = hash_token(token)
+        if token_hash in names_by_hash:
+            raise ValueError(
+                f"must have a different token for each program, but {names_by_hash[token_hash]!r} and {name!r} have "
+                "the same one. Generate another with: af security secret"
+            )
+        names_by_hash[token_hash] = name
+
+
 @dataclass(frozen=True, slots=True)
 class User:
     """A user with a password.
@@ -128,6 +148,9 @@ class Credentials(Authenticator):
         tokens: the programs with their tokens.
         cache_max: the maximum number of cached credentials.
         checks_max: the maximum number of passwords that are being checked or waiting for it.
+
+    Raises:
+        ValueError: two tokens have the same value.
     """
 
     def __init__(
@@ -139,6 +162,7 @@ class Credentials(Authenticator):
         checks_max: int = CHECKS_MAX,
     ) -> None:
         tokens = list(tokens)
+        check_distinct_tokens((token.name, token.token) for token in tokens)
         self._key = secrets.token_bytes(32)
         self._users = {user.name: user for user in users}
         self._versions = {name: _compute_session_version(user) for name, user in self._users.items()}

@@ -77,7 +77,9 @@ def test_a_node_believes_the_ingress_and_is_scraped_with_the_token(installed: Ca
         as_prometheus = {"Host": "10.1.2.3:8080", "Authorization": f"Bearer {token}"}
         assert client.get(scrape["path"], headers=as_prometheus).status_code == 200
         assert client.get(scrape["path"]).status_code == 401
-        assert client.get("/actuator/metrics", headers=as_prometheus).status_code == 403
+        for path in ("/actuator/metrics", "/actuator/info", "/studio", "/cubes", "/databases", "/tables"):
+            assert client.get(path, headers=as_prometheus).status_code == 403
+        assert client.get(scrape["path"], auth=("admin", VARIABLES["ADMIN_PASSWORD"])).status_code == 200
         as_ingress = {"Host": "store.example.com", "X-Forwarded-Proto": "https"}
         form = {"name": "admin", "password": VARIABLES["ADMIN_PASSWORD"]}
         assert "; Secure" in client.post("/login", data=form, headers=as_ingress).headers["set-cookie"]

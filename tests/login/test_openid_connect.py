@@ -306,28 +306,24 @@ def test_only_verified_addresses_of_the_allowed_domains_log_in(
 
 
 @pytest.mark.slow
-def test_a_role_for_everybody_needs_allowed_domains(
-    tmp_path: Path, provider: FakeProvider, caplog: pytest.LogCaptureFixture
-) -> None:
-    """Else the start warns. An unverified address is never a name, and new domains end outsiders' sessions."""
+def test_a_role_for_everybody_needs_allowed_domains(tmp_path: Path, provider: FakeProvider) -> None:
+    """An unverified address is never a name, and new domains end outsiders' sessions."""
     everybody = {"security.roles.reader": "*"}
-    with runner(tmp_path, provider, name_claim="email").properties(everybody).run() as node:
-        assert "that means anyone" in caplog.text
-        with new_browser(node.addresses["http"]) as stranger:
-            provider.says.claims |= {"email": "zoe@other.example"}
-            provider.says.user_info |= {"email": "zoe@other.example", "email_verified": False}
-            assert "has not verified" in log_in(stranger).text
-            provider.says.claims |= {"email_verified": True}
-            assert log_in(stranger).json()["name"] == "zoe@other.example"
-    caplog.clear()
-    with runner(tmp_path, provider, allowed_domains="example.com").properties(everybody).run() as node:
-        assert "that means anyone" not in caplog.text
-        with new_browser(node.addresses["http"]) as browser:
-            browser.cookies = stranger.cookies
-            assert not is_logged_in(browser)
-            assert log_in(browser).status_code == 401
-            assert ask(browser, provider.access_token()).status_code == 401
-            assert "scope=openid+profile+email" in str(log_in(browser).history[1].url)
+    assert "Set security.oidc.allowed-domains" in runner(tmp_path, provider).properties(everybody).fails().description
+    every_account = runner(tmp_path, provider, name_claim="email", allowed_domains="*").properties(everybody)
+    with every_account.run() as node, new_browser(node.addresses["http"]) as stranger:
+        provider.says.claims |= {"email": "zoe@other.example"}
+        provider.says.user_info |= {"email": "zoe@other.example", "email_verified": False}
+        assert "has not verified" in log_in(stranger).text
+        provider.says.claims |= {"email_verified": True}
+        assert log_in(stranger).json()["name"] == "zoe@other.example"
+    company = runner(tmp_path, provider, allowed_domains="example.com").properties(everybody)
+    with company.run() as node, new_browser(node.addresses["http"]) as browser:
+        browser.cookies = stranger.cookies
+        assert not is_logged_in(browser)
+        assert log_in(browser).status_code == 401
+        assert ask(browser, provider.access_token()).status_code == 401
+        assert "scope=openid+profile+email" in str(log_in(browser).history[1].url)
     assert "'@example.com' is not one" in runner(tmp_path, provider, allowed_domains="@example.com").fails().description
 
 

@@ -67,6 +67,10 @@ def test_a_variable_may_set_a_password() -> None:
         ("tokens: {ci: {token: sesame-open, roles: [reader]}}", "af security secret"),
         ("tokens: {ci: {token: 'sesame open sesame', roles: [reader]}}", "af security secret"),
         ("tokens: {ci: {token: 'scrypt:16:8:1:abc:def', roles: [reader]}}", "a hash is for passwords"),
+        (
+            "tokens: {a: {token: open-sesame-01234, roles: admin}, b: {token: open-sesame-01234, roles: reader}}",
+            "security must have a different token for each program, but 'a' and 'b'",
+        ),
         ("doors: [{path: orders, role: reader}]", "must be a path"),
         ("doors: [{path: /orders, role: nobody}]", "anyone"),
         ("access-rules: [{path: /a, methods: PSOT, role: admin}]", "'PSOT' is not one. Did you mean: POST"),
@@ -105,11 +109,3 @@ def test_an_applications_own_table_of_access_rules_wins() -> None:
     own = AccessRules()
     with runner.sources(own).run() as context:
         assert context[AccessRules] is own
-
-
-@pytest.mark.promise
-def test_a_token_that_two_programs_share_is_reported(caplog: pytest.LogCaptureFixture) -> None:
-    """Only the roles of one of them can hold."""
-    text = "security: {tokens: {a: {token: %s, roles: admin}, b: {token: %s, roles: reader}}}"
-    with runner.yaml(text.replace("%s", "0123456789abcdef")).run():
-        assert "the tokens 'a' and 'b' are the same" in caplog.text

@@ -1,5 +1,6 @@
 """Settings and certificate files that would weaken a node are refused."""
 
+import asyncio
 import ssl
 from datetime import UTC, datetime, timedelta
 
@@ -9,8 +10,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from pydantic import ValidationError
 
+from app_framework.security.access_rules import AccessRules
+from app_framework.security.authorization import Authorization
 from app_framework.security.autoconfigure import build_cube_rules
-from app_framework.security.errors import RulesWithoutUsersError, TlsFileError
+from app_framework.security.credentials import Credentials, Token, hash_token
+from app_framework.security.errors import ForbiddenError, RulesWithoutUsersError, TlsFileError, UnauthenticatedError
 from app_framework.security.properties import AuditProperties, SecurityProperties
 from app_framework.security.tls import TlsFiles
 
@@ -23,6 +27,10 @@ def with_user(name="ana", **settings):
 
 def with_token(token):
     return {"tokens": {"ci": {"token": token, "roles": "reader"}}}
+
+
+def with_tokens(*tokens):
+    return {"tokens": {f"shop{number}": {"token": token, "groups": "shops"} for number, token in enumerate(tokens)}}
 
 
 def with_rule(**settings):
@@ -49,6 +57,11 @@ def with_provider(groups=("sales",), **settings):
         (with_token("x" * 16), with_token("x" * 15), "must have 16 to 1024"),
         (with_token("x" * 1024), with_token("x" * 1025), "must have 16 to 1024"),
         (with_token("sha256:" + "a" * 64), with_token("scrypt:16:8:1:abc:def"), "a hash is for passwords"),
+        (with_tokens("x" * 16, "y" * 16), with_tokens("x" * 16, "y" * 16, "x" * 16), "'shop0' and 'shop2' have the"),
+        (with_tokens("x" * 16, hash_token("y" * 16)), with_tokens("x" * 16, hash_token("x" * 16)), "the same one"),
+        (with_rule(role="none", groups="monitoring"), with_rule(role="none"), "must name the groups"),
+        (with_provider("*", **{"allowed-domains": "example.com"}), with_provider("*"), "Set security.oidc.allowed-dom"),
+        (with_provider("*", **{"allowed-domains": "*"}), with_provider(["sales", "*"]), "every account at"),
         (with_rule(), with_rule(path="orders"), "must be a path"),
         (with_rule(methods="post"), with_rule(methods="PSOT"), "Did you mean: POST"),
         (with_rule(role=None, groups="sales"), with_rule(role=None), "must name a role or groups"),
@@ -67,6 +80,11 @@ def test_an_unsafe_setting_is_refused_and_its_safe_form_is_accepted(safe, unsafe
     SecurityProperties.model_validate(safe)
     with pytest.raises(ValidationError, match=reason):
         SecurityProperties.model_validate(unsafe)
+
+
+def test_tokens_that_code_gives_must_differ_too():
+    with pytest.raises(ValueError, match="'alp' and 'bay' have the same one"):
+        Credentials(tokens=[Token("alp", "x" * 16, ("reader",)), Token("bay", hash_token("x" * 16), ("admin",))])
 
 
 @pytest.mark.parametrize("keep", ["0d", "36h"])
@@ -114,3 +132,23 @@ def test_a_node_serves_only_with_a_valid_certificate_and_its_key(tmp_path):
         with pytest.raises(TlsFileError, match=reason) as refused:
             files.server_context()
         assert refused.value.setting == setting
+
+
+def test_a_token_with_only_groups_reaches_only_what_a_rule_gives_to_them():
+    tokens = {"scraper": {"token": "s" * 16, "groups": "monitoring"}, "ci": {"token": "c" * 16, "roles": "writer"}}
+    rules = with_rule(path="/actuator/prometheus", methods="GET", role="none", groups="monitoring")
+    properties = SecurityProperties.model_validate({"tokens": tokens, **rules})
+    access_rules = AccessRules(rule.rule() for rule in properties.access_rules)
+    authorization = Authorization(Credentials(tokens=properties.known_tokens()), access_rules)
+
+    def admit(path, header):
+        return asyncio.run(authorization.admit("GET", path, header))
+
+    assert admit("/actuator/prometheus", b"Bearer " + b"s" * 16).name == "scraper"
+    for path in ("/cubes", "/databases/Shop/docs/a", "/tables", "/orders", "/actuator/env"):
+        with pytest.raises(ForbiddenError):
+            admit(path, b"Bearer " + b"s" * 16)
+    with pytest.raises(ForbiddenError):
+        admit("/actuator/prometheus", b"Bearer " + b"c" * 16)
+    with pytest.raises(UnauthenticatedError):
+        admit("/actuator/prometheus", None)
