@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -15,6 +16,7 @@ GOOGLE = "https://accounts.google.com"
 EMAIL = "email"
 VERIFIED = ("email_verified", "xms_edov")
 """The claims that say whether the provider has verified the email address. The second is that of Entra ID."""
+_SEPARATOR = re.compile(r"(?<!\\)\.")
 _CLIENT_CLAIMS = ("client_id", "azp")
 _PROGRAM_MARKERS = {
     "gty": ("client-credentials", "client_credentials"),  # Auth0
@@ -77,7 +79,7 @@ class ClaimMapping:
 
     def _check_email(self, claims: Mapping[str, Any], name: str) -> None:
         """Refuse an address that anybody could have typed in, and one of another domain."""
-        is_google = self._settings.issuer == GOOGLE
+        is_google = self._settings.issuer.removesuffix("/") == GOOGLE
         # Some providers send "true" and "false" as text.
         verified = next((str(claims[claim]).lower() == "true" for claim in VERIFIED if claim in claims), None)
         if verified is False and (self.uses_email or is_google):
@@ -139,13 +141,34 @@ def _add_top_level_names(groups: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _get_claim(claims: Mapping[str, Any], path: str) -> Any:
-    """Return a claim by its name, or by a dotted path such as ``realm_access.roles``."""
+    r"""Return a claim by its name, or by a dotted path such as ``realm_access.roles``.
+
+    A name in the path may contain dots, which can be escaped as in Keycloak.
+
+    >>> claims = {"access": {"shop.example": {"roles": ["sales"]}}}
+    >>> _get_claim(claims, "access.shop.example.roles"), _get_claim(claims, r"access.shop\.example.roles")
+    (['sales'], ['sales'])
+    """
     if path in claims:
         return claims[path]
-    found: Any = claims
-    for step in path.split("."):
-        found = found.get(step) if isinstance(found, Mapping) else None
-    return found
+    return _follow_path(claims, _split_path(path))
+
+
+def _split_path(path: str) -> list[str]:
+    return [step.replace("\\.", ".") for step in _SEPARATOR.split(path)]
+
+
+def _follow_path(value: Any, steps: Sequence[str]) -> Any:
+    """Return the value at a path. Several steps count as one name only if the shorter names lead nowhere."""
+    if not steps:
+        return value
+    if not isinstance(value, Mapping):
+        return None
+    for length in range(1, len(steps) + 1):
+        found = _follow_path(value.get(".".join(steps[:length])), steps[length:])
+        if found is not None:
+            return found
+    return None
 
 
 def _read_claim_values(claims: Mapping[str, Any], path: str, name: str) -> tuple[str, ...]:
@@ -156,7 +179,8 @@ def _read_claim_values(claims: Mapping[str, Any], path: str, name: str) -> tuple
     """
     found = _get_claim(claims, path)
     elsewhere = claims.get("_claim_names")
-    is_elsewhere = (isinstance(elsewhere, dict) and path in elsewhere) or (path == "groups" and claims.get("hasgroups"))
+    is_distributed = isinstance(elsewhere, dict) and ".".join(_split_path(path)) in elsewhere
+    is_elsewhere = is_distributed or (path == "groups" and claims.get("hasgroups"))
     if is_elsewhere and not found:
         raise UnauthenticatedError(
             f"the identity provider sent no {path} for {name}, because there are too many."

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 from typing_extensions import override
 
 from app_framework.login.claims import ClaimMapping, merge_user_info
-from app_framework.login.errors import describe_refusal
+from app_framework.login.errors import ProviderAwayError, describe_refusal
 from app_framework.login.session import SessionKey, encoded
 from app_framework.security import Authenticator, Credentials, Principal, UnauthenticatedError
 from app_framework.security.properties import OidcProperties, SecurityProperties
@@ -59,11 +59,16 @@ class CompanyLogin:
         self._mapping = ClaimMapping(settings, security)
         self._scopes = [*dict.fromkeys([*SCOPES, *(["email"] if self._mapping.uses_email else ()), *settings.scopes])]
 
-    def _describe_resource(self, address: str) -> dict[str, object]:
+    async def describe_resource(self, address: str) -> dict[str, object]:
         """Return the Protected Resource Metadata of an address of this node (RFC 9728)."""
+        # Clients compare the issuer as a string with the one that the provider publishes (RFC 8414, 3.3).
+        try:
+            issuer = await self.provider.required_address("issuer")
+        except ProviderAwayError:
+            issuer = self._settings.issuer
         return {
             "resource": address,
-            "authorization_servers": [self._settings.issuer],
+            "authorization_servers": [issuer],
             "scopes_supported": self._scopes,
             "bearer_methods_supported": ["header"],
         }

@@ -59,12 +59,12 @@ class IdentityProvider:
     """An OpenID Connect provider.
 
     Args:
-        issuer: its address without a slash at the end. Its tokens name it with or without one.
+        issuer: its address. Its own configuration decides whether its name ends with a slash.
         file: keeps its addresses and keys.
     """
 
     def __init__(self, issuer: str, file: Path) -> None:
-        self.issuer = issuer
+        self.issuer = issuer.removesuffix("/")
         self._file = file
         trusted = create_system_context() if has_own_list() else create_web_context()
         self._client = httpx.AsyncClient(timeout=TIMEOUT_S, trust_env=True, verify=trusted)

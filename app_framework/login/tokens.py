@@ -99,8 +99,10 @@ class ProviderToken:
             raise UnauthenticatedError("a logout token instead of an access token")
         if self._is_id_token(client_id):
             raise UnauthenticatedError("an ID token instead of an access token")
-        if isinstance(confirmation := self.claims.get("cnf"), dict) and "jkt" in confirmation:
-            raise UnauthenticatedError("a token that is bound to a key (DPoP), which this node cannot check")
+        if self.claims.get("cnf"):  # every method of RFC 7800 needs a proof beside the token
+            raise UnauthenticatedError(
+                "a token that is bound to a key (DPoP) or a certificate, which this node cannot check"
+            )
 
     def check_logout_token(self, client_id: str) -> None:
         """Check the claims of a logout token (OpenID Connect Back-Channel Logout, 2.6).

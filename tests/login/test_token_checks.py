@@ -93,6 +93,8 @@ KINDS = {
         ("access", {"token_use": "id"}, {}, "an ID token instead"),
         ("access", {"aud": ["api", "shop"]}, {}, "an ID token instead"),
         ("access", {"cnf": {"jkt": "x"}}, {}, "bound to a key"),
+        ("access", {"cnf": {"x5t#S256": "x"}}, {}, "or a certificate"),
+        ("access", {"cnf": {"jwk": {"kty": "EC"}}}, {}, "bound to a key"),
         ("logout", {"events": None}, {}, "not for a logout"),
         ("logout", {"nonce": "n"}, {}, "not for a logout"),
         ("logout", {"sub": None}, {}, "not for a logout"),
@@ -126,6 +128,23 @@ def test_a_user_needs_a_verified_address_of_the_company_and_all_groups(claims, r
     assert mapping.principal(valid).groups == {"sales"}
     with pytest.raises(UnauthenticatedError, match=reason):
         mapping.principal(valid | claims)
+
+
+@pytest.mark.parametrize(
+    ("path", "groups"),
+    [
+        ("access.shop.roles", {"plain"}),
+        ("access.shop.example.org.roles", {"dotted"}),
+        (r"access.shop\.example\.org.roles", {"dotted"}),
+        ("https://example.org/claims.roles", {"namespaced"}),
+        ("access.shop.example.roles", set()),
+    ],
+)
+def test_the_names_in_the_path_of_a_claim_may_contain_dots(path, groups):
+    clients = {"shop": {"roles": ["plain"]}, "shop.roles": ["other"], "shop.example.org": {"roles": ["dotted"]}}
+    claims = {"sub": "u1", "access": clients, "https://example.org/claims": {"roles": ["namespaced"]}}
+    oidc = {"issuer": ISSUER, "client-id": "shop", "client-secret": "x", "groups-claim": path}
+    assert ClaimMapping(OidcProperties.model_validate(oidc), SecurityProperties()).principal(claims).groups == groups
 
 
 def test_user_info_completes_only_the_token_of_the_same_user():
@@ -181,6 +200,24 @@ def test_a_token_needs_the_name_and_the_key_of_the_provider(call_provider):
         call_provider(lambda provider: provider.verify(sign({}, key="other")), {})
     with pytest.raises(UnauthenticatedError, match="of the issuer"):
         call_provider(lambda provider: provider.verify(sign({"iss": "https://other.example"})), {})
+
+
+@pytest.mark.parametrize(
+    ("configured", "discovery", "published"),
+    [
+        (f"{ISSUER}/", (200, ADDRESSES | {"issuer": f"{ISSUER}/"}), f"{ISSUER}/"),
+        (ISSUER, (200, ADDRESSES | {"issuer": f"{ISSUER}/"}), f"{ISSUER}/"),
+        (f"{ISSUER}/", (200, ADDRESSES), ISSUER),
+        (f"{ISSUER}/", (503, {}), f"{ISSUER}/"),
+    ],
+)
+def test_the_issuer_is_published_as_the_provider_writes_it(call_provider, configured, discovery, published):
+    oidc = OidcProperties.model_validate({"issuer": configured, "client-id": "shop", "client-secret": "x"})
+
+    def describe(provider):
+        return CompanyLogin(provider, oidc, SecurityProperties()).describe_resource("https://shop.example")
+
+    assert call_provider(describe, {DISCOVERY: discovery})["authorization_servers"] == [published]
 
 
 def exchange_code(provider):
