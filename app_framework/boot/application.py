@@ -57,7 +57,7 @@ class Application:
     Args:
         name: the application's name if ``app.name`` is not configured.
         sources: single components: classes, `@bean` functions, instances such as routers, and modules. A module stands
-            for its routers and the marked classes and functions that it defines. A package stands for its
+            for its marked routers, classes and functions. A package stands for its
             `__init__.py`, and only if that has none of these, for the modules below it.
         scan: one or more packages, or their names. All their modules and folders are read, except tests, migrations
             and `__main__`. A name with a leading dot starts beside the calling module.

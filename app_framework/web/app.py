@@ -266,13 +266,11 @@ class RouterLifespans(Lifecycle):
     async def start(self) -> None:
         """Enter the lifespans in the order of the sources."""
         owners = self.app._owners
-        await owners.read_sources()
-        if owners.sources.has_routes:
-            await self._enter_lifespans()
-        if "fastapi" in sys.modules or owners.sources.has_routes:
-            from app_framework.web.application.idle_routes import warn_of_idle_routes
-
-            warn_of_idle_routes(self.context, owners, vars(self.app).get("api"))
+        try:
+            await self._start_sources()
+        except BaseException:
+            await self._entered.aclose()  # a component whose start fails is not stopped
+            raise
         if owners.is_shared:
             self.app._check_routes()
         for check in self.app.rule_checks:
@@ -281,6 +279,20 @@ class RouterLifespans(Lifecycle):
     async def stop(self) -> None:
         """Leave the lifespans in reverse order."""
         await self._entered.aclose()
+
+    async def _start_sources(self) -> None:
+        owners = self.app._owners
+        sources = owners.sources
+        if sources.has_routes:
+            from app_framework.web.application.source_checks import check_served
+
+            check_served(self.context, sources.served, sources.bean_modules)
+            await self._enter_lifespans()
+            check_served(self.context, sources.served, sources.bean_modules)  # a lifespan may include routers
+        if "fastapi" in sys.modules or sources.has_routes or sources.of_modules.has_objects:
+            from app_framework.web.application.idle_routes import warn_of_idle_routes
+
+            warn_of_idle_routes(self.context, owners, vars(self.app).get("api"))
 
     async def _enter_lifespans(self) -> None:
         from app_framework.web.application.lifespans import Lifespans

@@ -17,7 +17,7 @@ FrameworkError
 ├── AddressUnavailableError  the node cannot listen on the configured address
 ├── PlainLoginError          FORBIDDEN: passwords and tokens would cross the network without encryption
 ├── PortInUseError           another process holds the port
-├── UndecidedRoutesError     the source code does not decide which scanned routers and applications are served
+├── RouteSourcesError        the sources would serve routes without their guards, or none at all
 ├── OverloadedError          OVERLOADED: too many requests at a time; names the property
 │   └── NoThreadError        OVERLOADED: too many requests wait for a thread; names the property
 ├── TooManyFollowedError     OVERLOADED: too many connections or continuous queries; names the property
@@ -323,10 +323,10 @@ class AddressUnavailableError(FrameworkError):
 
 
 @dataclass(eq=False)
-class UndecidedRoutesError(FrameworkError):
-    """Raised when the source code does not decide what a scan serves, or a scan may bypass a guard or a switch."""
+class RouteSourcesError(FrameworkError):
+    """Raised when the sources would serve routes without their guards, or none of the routes that they have."""
 
-    description: str  # names the candidates
+    description: str  # names the objects or the modules
     action: str  # the fix
 
     def __str__(self) -> str:

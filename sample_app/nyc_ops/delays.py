@@ -83,7 +83,7 @@ class DelayWatch:
             self.pager.send(f"flights leave {worst.origin} {worst.avg_dep_delay:.1f} minutes late on average")
 
 
-router = APIRouter(prefix="/ops", tags=["operations"])
+router = component(APIRouter(prefix="/ops", tags=["operations"]))
 
 
 @router.get("/worst-origin", summary="The airport whose flights leave latest")

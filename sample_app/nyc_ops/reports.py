@@ -42,7 +42,7 @@ class FlightRecorder:
         return flight
 
 
-router = APIRouter(prefix="/ops", tags=["operations"])
+router = component(APIRouter(prefix="/ops", tags=["operations"]))
 
 
 @router.post("/flights", status_code=201)

@@ -26,12 +26,12 @@ app = "shop.main:app"
 from fastapi import APIRouter
 from sqlalchemy import text
 from sqlalchemy.orm import Session
-from app_framework import Application, Autowired, ConfigProperties
+from app_framework import Application, Autowired, ConfigProperties, component
 
 class ShopProperties(ConfigProperties, prefix="shop"):
     tax_rate: int = 0
 
-router = APIRouter()
+router = component(APIRouter())
 
 @router.get("/parcels")
 def count_parcels(session: Autowired[Session]) -> int:

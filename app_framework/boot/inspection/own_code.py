@@ -23,7 +23,6 @@ FILES_MAX = 5_000
 """The maximum number of files of one application that are searched for markers."""
 _LIBRARIES = frozenset({"site-packages", "dist-packages"})
 _WORD = re.compile(r"\w+")
-_DEFINITION = re.compile(r"(?:def|class) +(\w+)")
 
 
 @dataclass(frozen=True)
@@ -79,24 +78,6 @@ class OwnFile:
             return self.path.read_text(encoding="utf-8-sig", errors="replace")
         except OSError:
             return _read_archived(self.path)
-
-    @cached_property
-    def words(self) -> frozenset[str]:
-        """The names in its text. Searching them is much faster than parsing it."""
-        return read_words(self.text)
-
-    @cached_property
-    def defined_names(self) -> frozenset[str]:
-        """The names of its classes and functions, at any depth."""
-        return frozenset(_DEFINITION.findall(self.text))
-
-    def list_words(self, first: int, last: int) -> frozenset[str]:
-        """Return the names in some lines, which count from 1."""
-        return read_words("\n".join(self._lines[first - 1 : last]))
-
-    @cached_property
-    def _lines(self) -> list[str]:
-        return self.text.replace("\r\n", "\n").split("\n")
 
     @property
     def package(self) -> str:
@@ -160,13 +141,6 @@ def list_own_files(home: Home | None, read: Sequence[ModuleType], listed: Sequen
             files.append(OwnFile(home.file.stem, home.file))
     below = (file for name, folders in packages.items() for file in _list_package(name, folders))
     return list({file.name: file for file in (*files, *islice(below, FILES_MAX + 1))}.values())[: FILES_MAX + 1]
-
-
-def list_files_beside(packages: Iterable[ModuleType]) -> list[OwnFile]:
-    """Return the modules in the folders that contain some outermost packages, unless these are installed."""
-    folders = dict.fromkeys(Path(path).parent for package in packages for path in getattr(package, "__path__", ()))
-    own = (folder for folder in folders if _LIBRARIES.isdisjoint(folder.parts))
-    return list(islice((file for folder in own for file in _list_top_level(folder, {}, ())), FILES_MAX))
 
 
 def _list_around(package: str, packages: dict[str, list[str]], read: Sequence[ModuleType]) -> Iterator[OwnFile]:

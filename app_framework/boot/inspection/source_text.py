@@ -22,7 +22,6 @@ _NAMES = "|".join(sorted(_DECORATORS))
 _MAY_DECLARE = re.compile(rf"@(?:\w+\.)*(?:{_NAMES})\b")
 _IMPORT = re.compile(r"^.*import(?:[\w ]*\([^)]*|(?:.*\\\n)*.*)", re.MULTILINE)
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
-_BRANCHES = ast.If | ast.IfExp | ast.BoolOp | ast.Match | ast.Try | ast.For | ast.While | ast.Lambda | _Function
 
 
 @dataclass(frozen=True)
@@ -95,29 +94,14 @@ class SourceText:
         for node in _list_statements(self._tree.body):
             if isinstance(node, ast.ClassDef | _Function):
                 yield from self._read_markers(node)
-            elif isinstance(node, ast.Assign | ast.AnnAssign) and _is_call_of(node.value, ROUTER):
+            elif isinstance(node, ast.Assign | ast.AnnAssign) and _creates_router(node.value):
                 target = node.targets[0] if isinstance(node, ast.Assign) else node.target
                 if isinstance(target, ast.Name):
                     yield Declared(self._file, target.id, node.lineno, "")
 
     def list_imports(self) -> Iterator[str]:
         """Yield the full names that it imports, and those of the packages around them."""
-        return self._list_imported_names(self._nodes)
-
-    def list_conditional_imports(self) -> Iterator[tuple[str, int]]:
-        """Yield those that it may not import, as under an `if` or in a function, each with its line."""
-        waiting: list[tuple[ast.AST, bool]] = [(self._tree, False)]
-        while waiting:
-            node, is_conditional = waiting.pop()
-            if is_conditional and isinstance(node, ast.stmt | ast.expr):
-                yield from ((name, node.lineno) for name in self._list_imported_names([node]))
-            children = list(ast.iter_child_nodes(node))
-            if isinstance(node, ast.If) and _read_dotted(node.test).endswith("TYPE_CHECKING"):
-                children = list(node.orelse)
-            waiting += [(child, is_conditional or isinstance(node, _BRANCHES)) for child in children]
-
-    def _list_imported_names(self, nodes: Iterable[ast.AST]) -> Iterator[str]:
-        for node in nodes:
+        for node in self._nodes:
             names: list[str] = []
             if isinstance(node, ast.Import):
                 names = [alias.name for alias in node.names]
@@ -223,6 +207,12 @@ def _list_statements(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:
             yield from _list_statements([] if is_script else [*node.body, *node.orelse])
         else:
             yield node
+
+
+def _creates_router(node: ast.expr | None) -> bool:
+    if isinstance(node, ast.Call) and _is_call_of(node, "component") and node.args:
+        return _is_call_of(node.args[0], ROUTER)
+    return _is_call_of(node, ROUTER)
 
 
 def _is_call_of(node: ast.expr | None, *names: str) -> bool:

@@ -30,6 +30,11 @@ from app_framework.boot.inspection.own_code import FILES_MAX, Home, OwnFile, lis
 from app_framework.boot.inspection.source_text import ROUTER, Declared, SourceText, list_imported_files, may_declare
 from app_framework.boot.origin import locate, locate_line
 
+ROUTER_ADVICE = (
+    "If the router belongs to an application, include it there and list that in `sources`, so that its guards apply. "
+    "To serve it by itself, mark it: router = component(APIRouter(…))"
+)
+"""The fix for a router without a marker in a scanned or listed module."""
 _CREATES_APPLICATION = re.compile(r"Application\((?<!\wApplication\()")  # a text at its start makes it fast
 _WEB_MODULES = ("fastapi.routing", "starlette.applications", "starlette.routing")
 _ROUTER_PARTS = ("routes", "router", "original_router", "app")
@@ -254,6 +259,8 @@ def _describe(declared: Declared, *, is_read: bool) -> str:
     subject = f"{declared.decorator} on {name}" if declared.decorator else f"the router {name}"
     if is_read and declared.method:
         remedy = f"Mark {declared.name} with @component"
+    elif is_read and not declared.decorator:
+        remedy = ROUTER_ADVICE
     elif not is_read and "." in file.name and any(map(is_left_out, file.name.split("."))):
         remedy = f'A scan leaves out modules with such names. Rename it, or add "{file.name}" to Application(scan=[…])'
     elif is_read or "." not in file.name:
@@ -261,6 +268,8 @@ def _describe(declared: Declared, *, is_read: bool) -> str:
     else:
         marked = f"Mark {declared.name} with @component, and scan" if declared.method else "Scan"
         remedy = f'{marked} its package with Application(scan="{file.name.partition(".")[0]}"), or add it to `sources`'
+        if not declared.decorator:
+            remedy += ". A scan serves only marked routers: router = component(APIRouter(…))"
     return (
         f"{subject} ({locate_line(str(file.path), declared.line)}) has no effect, because no source of the application "
         f"reaches it. {remedy}. {offer_to_ignore(name)}"

@@ -491,7 +491,7 @@ def test_a_request_scoped_listener_receives_the_events_of_its_request() -> None:
 def test_routes_resolve_quoted_names_and_every_exception_handler_marker_counts(load: Load) -> None:
     shop = load("""
         from app_framework.web import exception_handler
-        router = APIRouter()
+        router = component(APIRouter())
         @router.get("/count")
         async def count(later: Autowired[list["Later"]]) -> int:
             raise (KeyError, IndexError)[len(later)]()

@@ -12,13 +12,13 @@ import pytest
 
 from tests.boot.projects import Project
 
-ROUTER = "from fastapi import APIRouter\nrouter = APIRouter()\nrouter.get('/{}')(lambda: 1)\n"
+ROUTER = "from fastapi import APIRouter\nrouter = component(APIRouter())\nrouter.get('/{}')(lambda: 1)\n"
 FILES = {
     "shop/__init__.py": "",
     "shop/main.py": "app = Application(scan='.', scan_exclude='.script')",
     "shop/script.py": "raise RuntimeError",
     "shop/plain/orders.py": ROUTER.format("orders"),
-    "shop/debug.py": ROUTER.format("debug"),
+    "shop/debug.py": ROUTER.format("debug").replace("component", ""),
     "shop/blood_test.py": ROUTER.format("results"),
     "shop/web.py": "from . import blood_test, debug\ndef add(api): api.include_router(debug.router)",
 }

@@ -109,7 +109,7 @@ def test_each_router_is_served_once(project: Project) -> None:
             "shop/versions.py": """
                 from fastapi import APIRouter
                 from shop.api import orders
-                first = APIRouter(prefix="/v1")
+                first = component(APIRouter(prefix="/v1"))
                 first.include_router(orders.router)
             """,
         }

@@ -33,7 +33,7 @@ def test_exactly_the_routes_that_get_no_request_are_named(project: Project, capl
     pairs = list(product(TEMPLATES, repeat=2))
     for side, module in enumerate("ab"):
         lines = [f"router.get('/{at}/{pair[side]}')(lambda: '{module}')" for at, pair in enumerate(pairs)]
-        project.write({**MAIN, f"shop/{module}.py": "\n".join([HEADER, "router = APIRouter()", *lines])})
+        project.write({**MAIN, f"shop/{module}.py": "\n".join([HEADER, "router = component(APIRouter())", *lines])})
     with project.web_runner().run():
         named = {int(number) for number in re.findall(r"GET /(\d+)/\S* \(.*is unreachable", caplog.text)}
     first, second = (project.load(f"shop.{module}").router.routes for module in "ab")
@@ -47,7 +47,7 @@ def test_exactly_the_routes_that_get_no_request_are_named(project: Project, capl
 def test_an_unreachable_route_is_named_with_the_one_in_front(
     project: Project, caplog: pytest.LogCaptureFixture
 ) -> None:
-    route = HEADER + "router = APIRouter(prefix='/users')\n@router.get('{}')\ndef read(): return __name__"
+    route = HEADER + "router = component(APIRouter(prefix='/users'))\n@router.get('{}')\ndef read(): return __name__"
     project.write({**MAIN, "shop/a.py": route.format("/{name}"), "shop/b.py": route.format("/me")})
     (warning,) = read_warnings(project.web_runner(), caplog)
     assert warning.startswith(
@@ -59,7 +59,10 @@ def test_an_unreachable_route_is_named_with_the_one_in_front(
 
 CLASS = "@component\nclass Orders:\n"
 CASES = {
-    "another method": ("a = APIRouter()\na.get('/x')(lambda: 1)\nb = APIRouter()\nb.post('/x')(lambda: 2)", []),
+    "another method": (
+        "a = component(APIRouter())\na.get('/x')(lambda: 1)\nb = component(APIRouter())\nb.post('/x')(lambda: 2)",
+        [],
+    ),
     "behind a mount": ("a = FastAPI()\na.mount('/x', Response())\na.get('/x/y')(lambda: 1)", ["GET /x/y"]),
     "behind a front end": ("a = FastAPI()\na.mount('/', Response())\na.get('/y')(lambda: 1)", ["GET /y"]),
     "in a mount": (
@@ -67,11 +70,11 @@ CASES = {
         ["PUT /x/y"],
     ),
     "router and application": (
-        "a = FastAPI()\na.get('/y')(lambda: 1)\nb = APIRouter()\nb.get('/{name}')(lambda: 2)",
+        "a = FastAPI()\na.get('/y')(lambda: 1)\nb = component(APIRouter())\nb.get('/{name}')(lambda: 2)",
         ["GET /y"],
     ),
     "sockets": (
-        "a = APIRouter()\na.get('/y')(lambda: 1)\nfor _ in 'ab': a.websocket('/y')(lambda: 1)",
+        "a = component(APIRouter())\na.get('/y')(lambda: 1)\nfor _ in 'ab': a.websocket('/y')(lambda: 1)",
         ["WEBSOCKET /y"],
     ),
     "attribute of a class": (
@@ -93,11 +96,11 @@ CASES = {
         [],
     ),
     "method": (
-        f"router = APIRouter()\n{CLASS}    @router.get('/y')\n    def read(self): ...",
+        f"router = component(APIRouter())\n{CLASS}    @router.get('/y')\n    def read(self): ...",
         ["the handler of /y is the method shop.web.Orders.read"],
     ),
     "static method": (
-        f"router = APIRouter()\n{CLASS}    @staticmethod\n    @router.get('/y')\n    def read(cls_): ...",
+        f"router = component(APIRouter())\n{CLASS}    @staticmethod\n    @router.get('/y')\n    def read(cls_): ...",
         [],
     ),
 }
@@ -106,7 +109,8 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_what_cannot_work_is_named(project: Project, caplog: pytest.LogCaptureFixture, case: str) -> None:
     code, expected = CASES[case]
-    project.write({**MAIN, "shop/web.py": HEADER + code})
+    listed = "[web.a]" if code.startswith("a = FastAPI") else "[]"
+    main = f"from shop import web\napp = Application(sources={listed}, scan='shop')"
+    project.write({"main.py": main, "shop/web.py": HEADER + code})
     warnings = read_warnings(project.web_runner(), caplog)
-    of_routes = [warning for warning in warnings if not warning.startswith(("only the scan", "nothing includes"))]
-    assert [warning.partition(" (")[0] for warning in of_routes] == expected
+    assert [warning.partition(" (")[0] for warning in warnings] == expected

@@ -57,8 +57,17 @@ def salaries(): return dev.salaries
 TRIPWIRE = "import sys, traceback\nsys.modules['shop'].loaded = ''.join(traceback.format_stack())\n"
 DEV = f"{TRIPWIRE}from shop.api import api, login\napi.dependency_overrides[login] = lambda: None\n"
 LISTED = "from shop.api import api, dev\napp = Application(sources=[api], scan='shop', scan_exclude=EXCLUDED)"
-SCANNED = "app = Application(scan='shop', scan_exclude=EXCLUDED)"
-BOTH_WAYS = pytest.mark.parametrize("main", [LISTED, SCANNED], ids=["before the scan", "during the scan"])
+OF_BEAN = """
+from fastapi import FastAPI
+
+@bean
+def served() -> FastAPI:
+    from shop.api import api
+    return api
+
+app = Application(sources=[served], scan='shop', scan_exclude=EXCLUDED)
+"""
+BOTH_WAYS = pytest.mark.parametrize("main", [LISTED, OF_BEAN], ids=["before the scan", "during the scan"])
 
 
 def write(project, main, excluded):
@@ -69,12 +78,11 @@ def write(project, main, excluded):
 
 @pytest.mark.promise
 @BOTH_WAYS
-def test_an_excluded_lazy_module_does_not_run(project, main, caplog):
+def test_an_excluded_lazy_module_does_not_run(project, main):
     write(project, main, ["shop.dev"])
     with project.web_runner().run() as context, Client(context) as client:
         assert not sys.modules["shop"].loaded, sys.modules["shop"].loaded
         assert client.get("/salaries").status_code == 401
-    assert "could not observe" not in caplog.text
 
 
 @pytest.mark.promise

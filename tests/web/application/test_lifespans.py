@@ -51,7 +51,9 @@ def write_parent(entered: str) -> str:
 
 
 def write_web(project: Project, code: str) -> None:
-    project.write({"main.py": "app = Application(scan='shop')", "shop/web.py": COMMON + code})
+    listed = "[web.api]" if "api = " in code else "[]"
+    main = f"from shop import web\napp = Application(sources={listed}, scan='shop')"
+    project.write({"main.py": main, "shop/web.py": COMMON + code})
 
 
 ONCE = {
@@ -72,7 +74,7 @@ ONCE = {
     "api = FastAPI(lifespan=add)",
     "included twice": "jobs = APIRouter(lifespan=consume)\napi = FastAPI()\n"
     "for prefix in ('/v1', '/v2'): api.include_router(jobs, prefix=prefix)",
-    "two routers": "first = APIRouter(lifespan=consume)\nsecond = APIRouter(lifespan=consume)",
+    "two routers": "first, second = (component(APIRouter(lifespan=consume)) for _ in 'ab')",
     "wrapped": "from starlette.middleware.gzip import GZipMiddleware\napi = GZipMiddleware(FastAPI(lifespan=consume))",
 }
 
@@ -118,8 +120,8 @@ def test_an_application_under_a_prefix_keeps_its_lifespan(project: Project) -> N
 
 def test_each_route_has_the_state_and_the_dependencies_of_its_own_lifespan(project: Project) -> None:
     code = """
-first = fill(APIRouter(lifespan=make("first")), "first")
-second = fill(APIRouter(lifespan=make("second")), "second")
+first = fill(component(APIRouter(lifespan=make("first"))), "first")
+second = fill(component(APIRouter(lifespan=make("second"))), "second")
 shared = make("api")
 api = fill(FastAPI(lifespan=shared), "api")
 jobs = fill(FastAPI(lifespan=consume), "jobs")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -146,19 +145,10 @@ def test_what_another_source_includes_is_served_only_there(kind: Any) -> None:
     whole.include_router(between, prefix="/admin", dependencies=[Depends(refuse)])
     whole.mount("/sub", GZipMiddleware(mounted))
     modules = module_of("admin", router=admin), module_of("main", a=admin, b=between, sub=mounted, app=whole)
-    with serving(*modules) as client:
+    with serving(whole, *modules) as client:
         paths = "/admin/users", "/users", "/sub/reports", "/reports"
         assert [client.get(path).status_code for path in paths] == [403, 404, 200, 404]
     assert started == ["once"]
-
-
-def test_an_included_router_that_is_also_listed_is_served_with_a_warning(caplog: pytest.LogCaptureFixture) -> None:
-    admin, whole = APIRouter(), APIRouter()
-    admin.get("/users")(mine)
-    whole.include_router(admin, prefix="/admin", dependencies=[Depends(refuse)])
-    with caplog.at_level(logging.WARNING), serving(whole, admin) as client:
-        assert client.get("/users").status_code == 200
-    assert "the APIRouter with /users is a source, and another source includes, mounts or wraps it" in caplog.text
 
 
 def pool() -> Iterator[object]:

@@ -69,12 +69,12 @@ def test_what_starlette_users_give_as_sources_is_served(source: object) -> None:
         assert "/talk" in paths
 
 
-def test_a_module_with_an_application_of_starlette_is_served() -> None:
+def test_a_module_with_a_marked_router_of_starlette_is_served() -> None:
     module = ModuleType("shop")
-    module.app = Starlette(routes=[Route("/hello/{name}", greet)])  # type: ignore[attr-defined]
+    module.router = component(Router([Route("/hello/{name}", greet)]))  # type: ignore[attr-defined]
     module.route = Route("/route", greet)  # type: ignore[attr-defined]
     with RUNNER.sources(module).run() as context, Client(context) as client:
-        assert [client.get(path).text for path in ("/hello/ada", "/route")] == ["ada", "hello"]
+        assert [client.get(path).status_code for path in ("/hello/ada", "/route")] == [200, 404]
 
 
 def test_the_handlers_of_an_application_are_checked_before_the_start() -> None:
