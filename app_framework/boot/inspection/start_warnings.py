@@ -22,7 +22,7 @@ from app_framework.boot.graph.scanning import check_exclusions
 from app_framework.boot.graph.sources import read_beans
 from app_framework.boot.inspection.doubtful_conditions import check_condition
 from app_framework.boot.inspection.own_code import Home
-from app_framework.boot.inspection.unbound_settings import find_unbound_settings
+from app_framework.boot.inspection.unbound_settings import check_unbound_settings
 from app_framework.boot.inspection.unreached import find_unreached, list_package_folders, list_searched_files
 from app_framework.boot.starters import AutoConfiguration
 
@@ -42,6 +42,9 @@ def inspect_application(
         starters: the installed auto-configurations.
         assembly: the components.
         environment: the configuration.
+
+    Raises:
+        ConfigurationError: if a module creates a settings object that lacks a configured value.
     """
     definitions = [*assembly.definitions.values(), *assembly.declared]
     conditions = [
@@ -66,7 +69,7 @@ def inspect_application(
     files = list_searched_files(home, sources, (starter.target for starter in starters), assembly.warnings)
     environment._check_unread(texts, profiles, list_package_folders(home, files))
     assembly.warnings += find_unreached(home, sources, definitions, files)
-    assembly.warnings += find_unbound_settings(files, environment)
+    check_unbound_settings(files, environment)
 
 
 def inspect_created(assembly: Assembly, store: ComponentStore, environment: Environment) -> tuple[str, ...]:
