@@ -362,9 +362,11 @@ def start(address: str, timeout_s: float) -> Iterator[ApplicationContext]:
     mounted = FastAPI()
     mounted.middleware("http")(pass_on)
     mounted.include_router(router)
+    direct = APIRouter()
+    direct.include_router(router)
     runner = ContextRunner(
         auto=(SqlAutoConfiguration, WebAutoConfiguration, SecurityAutoConfiguration),
-        sources=[Payments, Records, router, Mount("/mount", GZipMiddleware(mounted, 1)), Middleware(Fronts)],
+        sources=[Payments, Records, direct, Mount("/mount", GZipMiddleware(mounted, 1)), Middleware(Fronts)],
     )
     with runner.properties(
         {"server.port": 0, "sql.url": address, "server.request-timeout": f"{timeout_s}s"}

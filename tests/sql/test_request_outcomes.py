@@ -304,9 +304,11 @@ QUICK = {("nested", "plain"), ("nested", "stream"), ("buffer", "stream")}
 
 @pytest.fixture(scope="module")
 def shop(session_address: str) -> Iterator[ApplicationContext]:
+    direct = APIRouter()
+    direct.include_router(router)
     runner = ContextRunner(
         auto=(SqlAutoConfiguration, WebAutoConfiguration, SecurityAutoConfiguration),
-        sources=[Shop, router, mounted(), conflict, Middleware(Fronts)],
+        sources=[Shop, direct, mounted(), conflict, Middleware(Fronts)],
     )
     with runner.properties({"server.port": 0, "sql.url": session_address}).run() as context:
         with context[Engine].begin() as connection:

@@ -171,9 +171,11 @@ def mounted() -> Mount:
 
 @pytest.fixture(scope="module")
 def context(session_address: str) -> Iterator[ApplicationContext]:
+    direct = APIRouter()
+    direct.include_router(router)
     runner = ContextRunner(
         auto=(SqlAutoConfiguration, WebAutoConfiguration, SecurityAutoConfiguration, MessagingAutoConfiguration),
-        sources=[Notes, router, mounted(), Route("/bare", bare, methods=["POST"]), declined],
+        sources=[Notes, direct, mounted(), Route("/bare", bare, methods=["POST"]), declined],
     )
     with runner.properties({"server.enabled": False, "sql.url": session_address}).run() as context:
         with context[Engine].begin() as connection:

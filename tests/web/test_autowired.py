@@ -287,8 +287,9 @@ HINTS: dict[str, object] = {
 def test_hints_mean_the_same_in_handlers_as_in_constructors(web: ContextRunner) -> None:
     """Also in routers inside of routers."""
     outer = APIRouter()
+    outer.include_router(hints)
     outer.include_router(hints, prefix="/v1")
-    with web.sources(Duty, Vat, hints, outer).yaml("taxes: {rate: 7}").run() as context:
+    with web.sources(Duty, Vat, outer).yaml("taxes: {rate: 7}").run() as context:
         client = Client(context)
         for path, expected in HINTS.items():
             assert client.get(f"/{path}").json() == expected, path
