@@ -2,9 +2,6 @@
 app:
   name: nyc-ops
 
-security:
-  component-queries: as-user      # once there are cube rules, they also apply to queries in components
-
 database:
   tables:
     flights:

@@ -23,7 +23,7 @@ T = TypeVar("T")
 class NoUser(Enum):
     """The reason why code has no user."""
 
-    APPLICATION = "application"  # its own work: the start, message listeners, schedules and jobs
+    APPLICATION = "application"  # its own work: the start, listeners of events, schedules and jobs
     UNKNOWN = "unknown"  # the context variables were lost on the way, perhaps those of a request
 
 

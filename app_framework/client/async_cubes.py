@@ -43,8 +43,8 @@ class AsyncCubes:
     """The cubes by name, for coroutines: ``await cubes["sales"].query("revenue", "day")``.
 
     A component receives them as a parameter, and a client has ``client.cubes.asynchronous``. With
-    ``Autowired[AsyncCubes]``, a route gets them under the cube rules for the sender of the request. With
-    ``security.component-queries: as-user``, so does every component that the route calls.
+    ``Autowired[AsyncCubes]``, a route gets them under the cube rules for the sender of the request. So does
+    every component that the route calls.
     """
 
     __iter__ = None  # Python would try the names 0, 1, 2 … for ever

@@ -100,7 +100,6 @@ def configure(master_rule, nodes=""):
         "database": {"tables": {name: {"key": "id", "columns": {"id": "int"}} for name in TABLES}},
         "schemas": {name.title(): {"base": name, "cubes": {name: cube}} for name in TABLES},
         "security": {
-            "component-queries": "as-user",
             "tokens": {
                 name: {"token": f"{name}-0123456789abcdef", "roles": [role], "groups": sorted(groups)}
                 for name, (role, groups) in USERS.items()

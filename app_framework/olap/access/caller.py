@@ -16,9 +16,10 @@ class UnknownUserError(RuntimeError):
 
     def __str__(self) -> str:
         return (
-            "this code does not know its user, and security.component-queries is `as-user`. Python does not pass the "
+            "this code does not know its user, whose rights apply to cubes. Python does not pass the "
             "user on to a thread, or to what a thread hands on. Start it with `asyncio.to_thread(function)`, or with "
-            "`pool.submit(contextvars.copy_context().run, function)`. To read all rows, use `cubes.unrestricted()`"
+            "`pool.submit(contextvars.copy_context().run, function)`. Only work that serves no user takes "
+            "`cubes.unrestricted()`, which reads all rows"
         )
 
 

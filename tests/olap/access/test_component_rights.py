@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import logging
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
@@ -205,7 +204,7 @@ async def answer_socket(socket: WebSocket, context: Autowired[ApplicationContext
     await socket.send_json(await Ways(context[Reports], context).kept())
 
 
-def prepare(folder, setting):
+def prepare(folder, setting=None):
     (folder / "application.yml").write_text(MODEL + (f"  component-queries: {setting}" if setting else ""))
     (folder / "usage.csv").write_text("tenant,plan,cost,card\nacme,free,1,a1\nglobex,gold,100,b2\n")
     return ContextRunner.of(Application("shop", sources=[Reports, router])).directory(folder)
@@ -221,7 +220,7 @@ def ask(node, name, cube, way, branch="master"):
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
-    with prepare(tmp_path_factory.mktemp("shop"), "as-user").run() as context:
+    with prepare(tmp_path_factory.mktemp("shop")).run() as context:
         as_user(context, "zoe").post("/database/branches", json={"name": "raises"}).raise_for_status()
         asyncio.run(until(lambda: ask(context, "zoe", "world", "kept", "raises").is_success))
         yield context
@@ -237,8 +236,8 @@ def test_a_component_reads_the_rows_of_its_caller(node, cube, way):
 
 @pytest.mark.slow
 @both_cubes
-def test_listeners_and_one_explicit_call_read_everything(node, cube):
-    assert ask(node, "ana", cube, "_everything").json() == [101, 101, 101, 101, 1]
+def test_only_an_explicit_call_reads_everything(node, cube):
+    assert ask(node, "ana", cube, "_everything").json() == [101, 101, 101, 1, 1]
     assert node[Cubes][cube].query("spend").value == 101
 
 
@@ -260,53 +259,9 @@ def test_work_that_outlives_its_handler_keeps_the_user(node):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("setting", [None, "unrestricted"])
-def test_without_the_setting_components_read_everything_and_the_start_warns(tmp_path, caplog, setting):
-    with caplog.at_level(logging.WARNING), prepare(tmp_path, setting).run() as context:
+def test_with_the_setting_unrestricted_components_read_everything(tmp_path):
+    with prepare(tmp_path, "unrestricted").run() as context:
         assert ask(context, "ana", "usage", "kept").json() == 101
-    assert ("reports (Reports). Set security.component-queries" in caplog.text) == (setting is None)
-
-
-@component
-class Plans:
-    def __init__(self, cubes: AsyncCubes) -> None:
-        self.cubes = cubes
-
-
-MASTER_RULE = {"path": "/database/branches/master/**", "methods": ["POST"], "role": "admin"}
-
-
-@pytest.mark.parametrize(
-    ("rule", "setting", "warns"),
-    [
-        pytest.param(MASTER_RULE, None, True, marks=pytest.mark.promise),
-        *(
-            pytest.param(*case, marks=pytest.mark.slow)
-            for case in [
-                (MASTER_RULE, "as-user", False),
-                (MASTER_RULE, "unrestricted", False),
-                ({"path": "/database/branches/draft/**", "groups": "finance"}, None, True),
-                ({"path": "/database/tables/plans/**", "role": "admin"}, None, True),
-                ({"path": "/**", "role": "admin"}, None, True),
-                ({"path": "/database/tables/plans/**", "methods": ["POST"], "role": "admin"}, None, False),
-                ({"path": "/database/branches/**", "role": "anyone"}, None, False),
-                ({"path": "/**", "role": "reader"}, None, False),
-            ]
-        ),
-    ],
-)
-def test_the_start_warns_of_components_that_bypass_an_access_rule(tmp_path, caplog, rule, setting, warns):
-    security = {"users": {"pia": {"password": "pia's password", "roles": "writer"}}, "access-rules": [rule]}
-    settings = {
-        "server.enabled": False,
-        "database.tables.plans.columns": {"id": "int"},
-        "security": security | ({"component-queries": setting} if setting else {}),
-    }
-    runner = ContextRunner.of(Application("planning", sources=[Plans])).directory(tmp_path).properties(settings)
-    with caplog.at_level(logging.WARNING), runner.run():
-        warnings = [message for message in caplog.messages if "security.component-queries" in message]
-    assert len(warnings) == warns
-    assert all(f"access rule for {rule['path']}," in message and "plans (Plans)" in message for message in warnings)
 
 
 @pytest.mark.slow
@@ -388,7 +343,7 @@ def test_a_component_cannot_filter_a_deletion_by_a_closed_column(node, place):
 
 @pytest.mark.slow
 def test_remembered_rights_and_cached_cubes_follow_a_change_of_the_model(tmp_path):
-    runner = prepare(tmp_path, "as-user")
+    runner = prepare(tmp_path)
     text = (file := tmp_path / "application.yml").read_text()
     text = text.replace("  access-rules:\n", "  access-rules:\n    - {path: /databases/hr/**, groups: finance}\n")
     text += """

@@ -1,4 +1,4 @@
-"""With `as-user`, each way of starting work has the user and the transaction that the reference says.
+"""Each way of starting work has the user and the transaction that the reference says.
 
 The rows of Ana add up to 1, and those of Gus to 100. They take turns, so that work which keeps its first user shows.
 """
@@ -64,7 +64,6 @@ schemas.Shop:
   base: usage
   cubes: {usage: {dimensions: {Tenant: [tenant]}, measures: {spend: {sum: cost}}}}
 security:
-  component-queries: as-user
   access-rules:
     - {path: /actuator/prometheus, methods: [GET], role: reader}
     - {path: /actuator/spend, methods: [GET], role: reader}

@@ -250,7 +250,7 @@ def start_with_component(start, shop, settings, *arguments):
     settings = add_rule(settings)
     # With a closed branch, each read also passes the check of branches.
     closed = [{"path": "/database/branches/closed/**", "role": "admin"}]
-    settings["security"] |= {"component-queries": "as-user", "access-rules": closed}
+    settings["security"] |= {"access-rules": closed}
     with start(shop, settings, *arguments, sources=[Reports, router]) as subject:
         reader = subject.load().restrict()
         yield replace(reader, run=run, **vars(run(None)))
