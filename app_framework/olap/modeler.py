@@ -262,18 +262,8 @@ class Modeler:
 def _adopt_model(rules: CubeRules, model: CubeModel) -> None:
     """Give the rules the levels of a new model, and warn of rules that do not do what they seem to."""
     rules._fit_to_part(model.name, partial(keep_known_filters, model))
-    for warning in rules._describe_open_rules(model.name):
-        _log.warning("%s", warning)
-    for whole, name in sorted(set(rules._list_lost_filters(model.name))):
-        for level in model.find_levels(name.rpartition(".")[2]):
-            _log.warning(
-                "a rule of cube %r filters by %s, which is another level than %s of its part %r. So the filter does not"
-                " limit that part. Declare the level once, in the whole, or give the part a rule with `where`.",
-                whole,
-                name,
-                level.full_name,
-                model.name,
-            )
+    for sentence in rules.describe_closed_rules(model.name):
+        _log.warning("%s", sentence)
     if rules._list_limiting(model.name):
         for warning in list_undeclared_calendars(model):
             _log.warning("cube %r: %s", model.name, warning)

@@ -6,16 +6,19 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from app_framework.olap.access.column_guard import ColumnGuard
 from app_framework.olap.access.cube_proxies import BranchGuard, CheckChange, find_branch_refusal, hide_branches
 from app_framework.olap.catalog import Catalog
 from app_framework.olap.cube import Cube
+from app_framework.olap.errors import QueryError
 from app_framework.olap.interfaces import CubeRequest, Queryable
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.hidden_columns import list_unused_columns
-from app_framework.security.cube_rules import WHOLE, UserValues
+from app_framework.security.cube_rules import WHOLE, AllOf, UserValues
 
 if TYPE_CHECKING:
     from app_framework.olap.modeler import ModelChange, Modeler
+    from app_framework.olap.query import CubeQuery
     from app_framework.security.closed_tables import ClosedTables
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
@@ -83,17 +86,24 @@ class ReadableManager(Manager):
     async def _run_batch(
         self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], requests: Sequence[CubeRequest]
     ) -> list[T]:
-        """Check the branches here, because queries that share their work do not call the methods of their cube."""
+        """Check branches and columns here, because queries that share their work do not call their cube."""
         closed = self._closed_branches
-        checked = [
-            request if isinstance(request, Exception) else find_branch_refusal(closed, request[1].branch) or request
-            for request in requests
-        ]
+        checked = [request if isinstance(request, Exception) else self._check_request(request) for request in requests]
         results = await run(self, checked)
         if closed:
             for result in results:
                 hide_branches(closed, result)
         return results
+
+    def _check_request(self, request: tuple[str, CubeQuery]) -> CubeRequest:
+        """Return a request of a batch, or its refusal."""
+        name, query = request
+        if query.define and type(cube := self.cubes.get(name)) is ColumnGuard:  # a proxy has the class of its cube
+            try:
+                cube.af_rights.check_query(query)
+            except QueryError as error:
+                return error
+        return find_branch_refusal(self._closed_branches, query.branch) or request
 
     def _is_distributed(self, cube: str) -> bool:
         return self._whole._is_distributed(cube)
@@ -113,6 +123,8 @@ class ReadableManager(Manager):
 
     def _guard(self, cube: Queryable, part: ReadablePart) -> Queryable:
         """Return the readable part of a cube behind the checks of the user's requests."""
+        if part.columns is not None:
+            return cast("Queryable", ColumnGuard(cube, self._closed_branches, self._check_change, part.columns))
         if self._closed_branches or hasattr(cube, "insert"):  # only query cubes have writes
             return cast("Queryable", BranchGuard(cube, self._closed_branches, self._check_change))
         return cube
@@ -178,11 +190,19 @@ def explain_rules(whole: Queryable, seen: Manager, rules: CubeRules, principal: 
 
 def _explain_rows(cube: str, rules: CubeRules, principal: Principal) -> dict[str, object]:
     part = rules.part(cube, principal)
+    reason = rules.explain_refusal(cube, principal)
     return {
         "rows": None if part is None else [{name: _shown(body) for name, body in where.items()} for where in part.rows],
+        **({} if part is None or part.columns is None else {"columns": list(part.columns)}),
+        **({"reason": reason} if reason else {}),
         "rules": [
-            {"groups": sorted(rule.groups), "where": rule.where, "hide": sorted(rule.hide), "meaning": meaning}
-            for rule, meaning in rules.meanings(cube, principal)
+            {
+                "groups": sorted(rule.groups),
+                "where": "all" if rule.gives_all_rows else rule.where,
+                "hide": sorted(rule.hide),
+                "meaning": meaning,
+            }
+            for rule, meaning in rules.describe_meanings(cube, principal)
         ],
     }
 
@@ -196,6 +216,8 @@ def _names(cube: Queryable) -> list[str]:
 
 
 def _shown(body: object) -> object:
+    if isinstance(body, AllOf):
+        return {"all of": [*map(_shown, body.bodies)]}
     return list(body.values) if isinstance(body, UserValues) else body
 
 

@@ -72,7 +72,11 @@ class RawRows:
         self._cursor = self._engine.cursor()
         parser = ExpressionParser(self._cursor.parse, self._cursor.render)
         self.columns = columns
-        self.model = NaiveTreeModel(definition, columns, parser, self._describe, is_part=is_part, trees=trees)
+        try:
+            self.model = NaiveTreeModel(definition, columns, parser, self._describe, is_part=is_part, trees=trees)
+        except BaseException:  # a cube rule may keep the user from a column of the model
+            self.close()
+            raise
         self.calendars = NaiveCalendars(self.model, columns, periods or {}, run=self.run, create=self.create)
 
     @classmethod

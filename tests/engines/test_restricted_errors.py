@@ -30,7 +30,8 @@ security:
   cube-rules:
     - {cube: sales, groups: staff}
     - {cube: sales, groups: customer, where: {shop: {user: shop}}, columns: [total]}
-    - {cube: unfiltered, groups: [staff, customer], columns: [total]}
+    - {cube: unfiltered, groups: staff}
+    - {cube: unfiltered, groups: customer, where: all, columns: [total]}
 """
 QUERY = {"measures": ["revenue"]}
 

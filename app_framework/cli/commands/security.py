@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from typing import Any
 from urllib.parse import quote, urlencode
 
 import click
@@ -63,20 +64,27 @@ def new_secret() -> None:
 @click.argument("cube", shell_complete=complete_cube)
 @click.option("--groups", metavar="NAMES", default="", help="Groups of the user, separated by commas.")
 @click.option("--attribute", "attributes", metavar="NAME=VALUE", multiple=True, help="A value that rules refer to.")
+@click.option("--viewer", "is_viewer", is_flag=True, help="The user is a viewer, such as a customer's user.")
 @connecting
 @OUTPUT
-def explain(connection: Connection, cube: str, groups: str, attributes: tuple[str, ...], output: str) -> None:
+def explain(
+    connection: Connection, cube: str, groups: str, attributes: tuple[str, ...], is_viewer: bool, output: str
+) -> None:
     """Show what a user in the given groups can see of CUBE, and why."""
     names = [name.strip() for name in groups.split(",") if name.strip()]
     query = urlencode([*(("groups", name) for name in names), *(("attributes", attribute) for attribute in attributes)])
+    if is_viewer:
+        query += "&viewer=true"
     with cluster_call(), connection.client() as client:
         found = client.get_json(f"/cubes/{quote(cube, safe='')}/rules?{query}")
     if output == "json":
         click.echo(as_json(found))
         return
-    rows = [("rows", _format_rows(found["rows"]))]
-    rows += [(f"rows of part {part['cube']}", _format_rows(part["rows"])) for part in found.get("parts", ())]
+    rows = [("rows", _format_rows(found))]
+    rows += [(f"rows of part {part['cube']}", _format_rows(part)) for part in found.get("parts", ())]
     fields = [("visible", ", ".join(found["visible"])), ("hidden", ", ".join(found["hidden"]))]
+    if "columns" in found:
+        fields.append(("columns", ", ".join(found["columns"]) or "none"))
     click.echo(description_list([*rows, *fields]))
     if found["rules"]:
         heads = ("RULE", "GROUPS", "WHERE", "HIDE", "FOR THIS USER")
@@ -84,7 +92,7 @@ def explain(connection: Connection, cube: str, groups: str, attributes: tuple[st
             (
                 str(number),
                 ", ".join(rule["groups"]),
-                _format_filter(rule["where"]),
+                "all" if rule["where"] == "all" else _format_filter(rule["where"]),
                 ", ".join(rule["hide"]),
                 rule["meaning"],
             )
@@ -93,9 +101,10 @@ def explain(connection: Connection, cube: str, groups: str, attributes: tuple[st
         click.echo("\n" + table(heads, lines))
 
 
-def _format_rows(rows: Sequence[Mapping[str, object]] | None) -> str:
+def _format_rows(explained: Mapping[str, Any]) -> str:
+    rows = explained["rows"]
     if rows is None:
-        return "none: the cube does not exist for this user"
+        return f"none: {explained.get('reason', 'the cube does not exist for this user')}"
     return " or ".join(map(_format_filter, rows)) or "none"
 
 

@@ -54,7 +54,7 @@ OWN_STORE = {"store": {"user": "store"}}
 RULES = [
     {"cube": "video", "groups": ["staff", "planners"]},
     {"cube": "video", "groups": ["stores"], "where": OWN_STORE, "hide": ["payroll"]},
-    {"cube": "catalogue", "groups": "*"},
+    {"cube": "catalogue", "groups": "*", "where": "all"},
     {"cube": "planning", "groups": ["staff"]},
     {"cube": "planning", "groups": ["stores", "planners"], "where": {"state": "final"}, "hide": ["bonus"]},
     {"cube": "repairing", "groups": ["staff"]},
@@ -154,7 +154,7 @@ def test_the_explanation_of_the_rules_has_those_of_the_parts(node):
     parts = node[Manager].explain_rules("video", log_in("stores"))["parts"]
     assert {part["cube"]: part["rows"] for part in parts} == {
         "catalogue": [{}],
-        "planning": [{"state": "final"}],
+        "planning": [{"store": ["one"], "state": "final"}],
         "repairing": None,
     }
 

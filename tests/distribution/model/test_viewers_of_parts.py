@@ -1,4 +1,4 @@
-"""A part's rule that only lists columns or hides a name does not show a viewer the rows of other tenants."""
+"""Neither a part's rule nor a second group shows a user the rows of other tenants."""
 
 import logging
 from contextlib import contextmanager
@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from app_framework.olap import CubeQuery, Drillthrough, Manager
+from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError, UnknownCubeError
 from app_framework.security import Principal
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
@@ -52,7 +52,9 @@ security:
     - {cube: paying, groups: [customer], columns: [clinic, amount], hide: [taxed]}
     - {cube: paying, groups: [staff]}
     - {cube: planning, groups: [customer, january]}
-    - {cube: catalogue, groups: [customer]}
+    - {cube: catalogue, groups: [customer], where: all}
+    - {cube: catalogue, groups: [january]}
+    - {cube: billing, groups: [january], where: {Time: {path: [[2025, 1], [2025, 2]]}}}
 """
 
 
@@ -112,40 +114,42 @@ def test_a_path_ends_where_the_hierarchy_of_the_part_ends(manager):
 
 
 @pytest.mark.promise
-def test_a_parts_own_where_a_catalogue_and_other_users_keep_their_rows(manager):
-    alp = view_as(manager, "customer")
-    assert (read_total(alp, "billing", "billed"), read_total(alp, "network", "billed")) == (3, 1)
-    assert read_total(alp, "catalogue", "drugs") == 2
-    reader = manager.seen_by(Principal.of("u", ["reader"], ["customer"], {"clinic": ["alp"]}))
-    assert (read_total(reader, "paying", "paid"), read_total(reader, "network", "paid")) == (70, 30)
+@pytest.mark.parametrize("cube", ["", "network"])
+@pytest.mark.parametrize("is_viewer", [True, False])
+def test_a_parts_rule_only_narrows_unless_it_gives_all_rows(manager, cube, is_viewer):
+    def read_as(group, part, measure):
+        reader = manager.seen_by(Principal.of("u", ["reader"], [group], {"clinic": ["alp"]}))
+        return read_total(view_as(manager, group) if is_viewer else reader, cube or part, measure)
+
+    assert read_as("customer", "billing", "billed") == 1
+    assert read_as("january", "billing", "billed") == 1  # both rules filter the same hierarchy
+    assert read_as("customer", "paying", "paid") == 30
+    assert read_as("customer", "catalogue", "drugs") == 2
+    with pytest.raises((UnknownCubeError, QueryError)):
+        read_as("january", "catalogue", "drugs")
 
 
 @pytest.mark.promise
-def test_the_start_warns_only_about_rules_that_bypass_a_filter_of_the_whole(started):
-    paying, planning = [warning for warning in started[1] if "has no `where`" in warning]
-    assert paying.startswith("security.cube-rules[5] {cube: paying, groups: [customer]}")
-    assert "'network' filter this part by Time, clinic." in planning
+def test_the_start_names_the_rule_of_a_part_that_the_filter_cannot_reach(started):
+    (warning,) = [warning for warning in started[1] if "no rows:" in warning]
+    assert warning.startswith("security.cube-rules[9] {cube: catalogue, groups: [january]}")
+    assert "filter by Time, clinic, which its part 'catalogue' lacks" in warning
 
 
 @pytest.mark.promise
-def test_the_log_warns_once_if_a_second_group_lifts_the_where_of_a_viewer(manager):
-    with collect_warnings() as warnings:
-        view_as(manager, "customer", "january", clinic="cap")
-        manager.seen_by(Principal.of("u", ["reader"], ["customer", "staff"]))
-        assert not warnings
-        for clinic in ("alp", "bay"):
-            assert read_total(view_as(manager, "customer", "staff", clinic=clinic), "network", "billed") == 7
-    (warning,) = [warning for warning in warnings if "network" in warning]
-    assert "cube-rules[2] {cube: network, groups: [staff]} has no `where`" in warning
-    assert "cube-rules[0] {cube: network, groups: [customer]}" in warning
+def test_a_second_group_does_not_lift_the_filter_of_a_viewer(manager):
+    both = view_as(manager, "customer", "staff")
+    assert [read_total(both, cube, "billed") for cube in ("network", "billing")] == [1, 1]
+    assert not view_as(manager, "staff").cubes
 
 
 @pytest.mark.slow
-def test_a_level_that_a_new_model_gives_a_catalogue_limits_connected_viewers(tmp_path):
-    changed = MODEL.replace("{Drug: [drug]}", "{Drug: [drug], Clinic: {levels: {clinic: maker}}}")
-    with prepare(tmp_path).run() as node:
+def test_a_level_that_a_new_model_gives_a_part_opens_it_to_connected_viewers(tmp_path):
+    model = MODEL.replace(", where: all", "")
+    changed = model.replace("{Drug: [drug]}", "{Drug: [drug], Clinic: {levels: {clinic: maker}}}")
+    with prepare(tmp_path, model).run() as node:
         alp = view_as(node[Manager], "customer")
-        assert read_total(alp, "catalogue", "drugs") == 2
+        assert "catalogue" not in alp.cubes
         node.call(node[Manager].apply(yaml.safe_load(changed)["schemas"]))
         assert read_total(alp, "catalogue", "drugs") == 1
 
@@ -165,7 +169,7 @@ def test_the_cubes_of_a_query_cube_keep_its_filters_too(tmp_path):
 
 
 @pytest.mark.slow
-def test_rules_of_the_whole_that_leave_a_part_open_are_named_or_applied(tmp_path):
+def test_a_level_of_the_same_name_in_another_hierarchy_leaves_a_part_closed(tmp_path):
     settings = yaml.safe_load(MODEL.replace("{Drug: [drug]}", "{Drug: [drug], Maker: {levels: {clinic: maker}}}"))
     own_clinic = {"Clinic.Clinic.clinic": {"user": "clinic"}}
     settings["security"]["cube-rules"] = [
@@ -174,10 +178,7 @@ def test_rules_of_the_whole_that_leave_a_part_open_are_named_or_applied(tmp_path
         {"cube": "network", "groups": ["eyes"], "where": {"kind": "eye"}},
         *({"cube": part, "groups": ["customer", "eyes", "guest"]} for part in ("paying", "planning", "catalogue")),
     ]
-    with collect_warnings() as warnings, prepare(tmp_path, yaml.safe_dump(settings)).run() as node:
-        assert sum("another level than Maker.Maker.clinic" in warning for warning in warnings) == 1
-        assert read_total(view_as(node[Manager], "guest"), "paying", "paid") == 30
-        assert not any("lifts that of" in warning for warning in warnings)
-        assert read_total(view_as(node[Manager], "customer", "eyes"), "paying", "paid") == 70
-    (lifted,) = [warning for warning in warnings if "lifts that of" in warning]
-    assert "groups: [eyes]} filters by no level of" in lifted
+    with prepare(tmp_path, yaml.safe_dump(settings)).run() as node:
+        assert "catalogue" not in view_as(node[Manager], "customer").cubes
+        assert not view_as(node[Manager], "guest").cubes
+        assert read_total(view_as(node[Manager], "customer", "eyes"), "paying", "paid") == 30

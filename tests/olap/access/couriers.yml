@@ -169,7 +169,6 @@ schemas:
           season_ago: {date_shift: shipped, level: day, by: {season: 1}}
           before_promotion: {date_shift: shipped, level: promoted, by: P9D}
 security:
-  component-queries: as-user
   viewers: {secret: the-secret-of-the-viewers, timeout: 2m}
   tokens:
     ant: {token: the-token-of-ant-0123456789, roles: [reader], groups: [firms], attributes: {firm: [ant]}}
@@ -179,7 +178,7 @@ security:
     - {cube: platform, groups: [hosts]}
     - {cube: platform, groups: [firms], where: {firm: {user: firm}}, hide: [fees, wages, rating]}
     - {cube: fuel, groups: [hosts]}
-    - {cube: offers, groups: "*"}
+    - {cube: offers, groups: "*", where: all}
     - {cube: targets, groups: [hosts]}
     - {cube: targets, groups: [firms], where: {firm: {user: firm}, approval: approved}, hide: [stretch, approver]}
     - {cube: tracking, groups: [hosts]}

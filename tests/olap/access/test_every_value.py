@@ -85,7 +85,7 @@ def write_variant(choice):
 
     model = read_model()
     # Viewers are not among the users of "*".
-    model["security"]["cube-rules"].append({"cube": "offers", "groups": ["firms"]})
+    model["security"]["cube-rules"].append({"cube": "offers", "groups": ["firms"], "where": "all"})
     whole = model["schemas"]["Platform"]["cubes"]["platform"]
     whole |= values_of("whole")
     for part in whole["parts"].values():

@@ -161,14 +161,54 @@ def test_rows_have_only_the_listed_columns(send, cube):
 def test_rows_need_columns_in_every_rule_that_adds_some(send):
     assert "no `columns`" in send("/cubes/totals/drillthrough", {}).text
     assert "no `columns`" in send("/cubes/whole/drillthrough", {}).text
-    assert sorted(send("/cubes/sales/drillthrough", {}, "both").json()["rows"]) == [[1], [2], [3]]
-    assert "private" in send("/cubes/sales/drillthrough", {}, "reader").text
+    assert sorted(send("/cubes/sales/drillthrough", {}, "both").json()["rows"]) == [[1], [2]]
+    assert "private" in send("/cubes/sales/drillthrough", {}, "root").text
 
 
 def test_a_result_that_a_reader_has_cached_is_still_refused(send):
     query = {"measures": ["x"], "define": {"x": {"sum": "cost"}}}
-    assert send("/cubes/sales/query", query, "reader").json()["rows"] == [[9]]
+    assert send("/cubes/sales/query", query, "root").json()["rows"] == [[16]]
     assert send("/cubes/sales/query", query).status_code == 403
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("cube", WITH_ROWS)
+def test_the_listed_columns_bind_a_reader_too(send, cube):
+    path = f"/cubes/{cube}/drillthrough"
+    assert [column["name"] for column in send(path, {}, "reader").json()["columns"]] == ["id", "created", "total"]
+    for name in ("cost", "note", "Product.Product.product", "#share of margin"):
+        assert send(path, {"columns": [name]}, "reader").status_code == 403
+        assert send(path, {"order": [{"by": name}]}, "reader").status_code == 403
+    assert send(path, {"columns": ["note"], "coordinates": {"@branch": "master"}}, "reader").status_code == 403
+    for body in ({"max": "note"}, {"formula": "1 + max(cost)"}, {"sum": "total - cost"}, {"expression": "row.margin"}):
+        query = {"measures": ["revenue"], "define": {"x": body}}
+        assert send(f"/cubes/{cube}/query", query, "reader").status_code == 403, body
+        assert send(f"/cubes/{cube}/query", query | {"levels": ["@branch"]}, "reader").status_code == 403, body
+        batch = send("/cubes/query", [{"cube": cube, **query}] * 2, "reader").json()
+        assert [result["code"] for result in batch] == ["FORBIDDEN"] * 2
+    listed = {"measures": ["x"], "define": {"x": {"max": "total"}}}
+    if cube != "world":  # a query cube with `hide` has no columns for definitions
+        assert send(f"/cubes/{cube}/query", listed, "reader").json()["rows"] == [[20]]
+
+
+def test_proofs_and_single_rows_in_sql_have_only_listed_columns(node, send):
+    assert send("/cubes/sales/prove", {"measures": ["margin"]}, "root").status_code == 200
+    assert "Your cube rules list id" in send("/cubes/sales/prove", {"measures": ["margin"]}, "reader").json()["detail"]
+    with psycopg.connect(node.addresses["postgresql"], user="rea", password="reader", autocommit=True) as connection:
+        rows = connection.execute("SELECT year, revenue, margin FROM sales").fetchall()
+        assert sorted(rows) == [(2025, 10, None), (2025, 20, None)]
+        with pytest.raises(psycopg.Error, match="Your cube rules list id, created, total"):
+            connection.execute("SELECT product, revenue FROM sales")
+
+
+def test_the_rules_of_a_viewer_are_explained(send):
+    path = "/cubes/sales/rules?viewer=true&groups="
+    both = send(f"{path}customer&groups=partner&attributes=shop=alp", user="root").json()
+    assert (both["rows"], both["columns"]) == ([{"shop": ["alp"]}, {"shop": {"all of": ["bay", ["alp"]]}}], ["id"])
+    refused = send(f"{path}staff", user="root").json()
+    assert (refused["rows"], "where: all" in refused["reason"]) == (None, True)
+    assert "no `where`" in refused["rules"][0]["meaning"]
+    assert send(f"{path}*", user="root").status_code == 400
 
 
 def test_only_master_exists(send):
@@ -241,7 +281,11 @@ def test_an_access_rule_can_demand_more(tmp_path):
         ("{cube: sales, groups: a, columns: [cost], hide: margin}", "only hidden names read"),
         ("{cube: sales, groups: a, columns: [product], hide: product}", "only hidden names read"),
         ("{cube: whole, groups: a, columns: [id]}", "write rules for 'seen'"),
-        ("{cube: sales, groups: '*', columns: [id]}", "no group of viewers"),
+        ("{cube: sales, groups: a, where: everything}", "or `all` if the rule gives all rows"),
+        (
+            "{cube: whole, groups: a, where: *own, hide: margin}\n    - {cube: sold, groups: a, columns: [cost]}",
+            "hidden",
+        ),
     ],
 )
 def test_the_start_checks_the_columns(tmp_path, rule, error):

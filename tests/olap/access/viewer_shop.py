@@ -55,7 +55,6 @@ distribution:
   data-cubes: {sales: {application: shop}}
   query-cubes: {world: {applications: {shop: {distributing-levels: [shop]}}}}
 security:
-  component-queries: as-user
   roles: {admin: ["*"]}
   cube-rules:
     - {cube: towns, groups: "*"}
@@ -64,7 +63,7 @@ security:
     - {cube: sales, groups: partner, where: {shop: bay}, columns: [id]}
     - {cube: lean, groups: customer, where: *own, columns: *columns, hide: margin}
     - {cube: totals, groups: customer, where: *own}
-    - {cube: unfiltered, groups: partner}
+    - {cube: unfiltered, groups: partner, where: all}
     - {cube: world, groups: customer, where: *own, columns: *columns, hide: margin}
     - {cube: whole, groups: customer, where: *own}
     - {cube: sold, groups: customer, where: *own, columns: *columns}

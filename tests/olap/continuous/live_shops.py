@@ -92,7 +92,7 @@ security:
     - {cube: sales, groups: seller, where: {shop: {user: shop}}}
     - {cube: books, groups: staff}
     - {cube: books, groups: customer, where: {tenant: {user: tenant}}}
-    - {cube: catalogue, groups: [customer, staff]}
+    - {cube: catalogue, groups: [customer, staff], where: all}
 """
 CARDS: dict[str, list[dict[str, Any]]] = {
     "sales": [
