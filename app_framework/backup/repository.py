@@ -29,14 +29,12 @@ from app_framework.backup.installation import Installation
 from app_framework.backup.labels import ID, LABEL, TIME, UNLABELLED, Label, select_until, time_of
 from app_framework.backup.retention import find_unneeded
 from app_framework.backup.source import KIND, BackupContent, is_file_kind
-from app_framework.backup.storage import MANIFEST, UNFINISHED, BucketStorage, Storage
+from app_framework.backup.storage import CONTENT, CONTENT_FILES, MANIFEST, UNFINISHED, BucketStorage, Storage
 from app_framework.errors import near_matches, plain_words
 
 FORMAT = 1
 NODES = "nodes"
 """The kind of the analytic databases, which are restored as files."""
-_FILES = {"databases": "documents.db", "tables": "entries.db", "cluster": "cubes.json", NODES: "database.duckdb"}
-"""The file names that the format has fixed for the first kinds."""
 REPLICATED = ("databases", "tables")
 """The kinds of document databases and keyed tables. Their positions have an id that no other installation uses."""
 ADOPTED_BY = "adopted-by"
@@ -136,9 +134,11 @@ class BackupRepository:
 
     def names(self) -> list[tuple[str, str]]:
         """Return the kind and the name of everything that has backups."""
-        found = [(kind, name) for kind in _FILES for name in self.storage.folders(kind)]
+        found = [(kind, name) for kind in CONTENT_FILES for name in self.storage.folders(kind)]
         for kind in self.storage.folders(""):
-            if kind not in _FILES and KIND.fullmatch(kind):  # the address may also have folders of other programs
+            if kind not in CONTENT_FILES and KIND.fullmatch(
+                kind
+            ):  # the address may also have folders of other programs
                 found += [(kind, name) for name in self.storage.folders(kind) if self.ids(kind, name)]
         return found if self._lineage is None else [item for item in found if self.ids(*item)]
 
@@ -408,11 +408,27 @@ class BackupRepository:
         return self._remove_expired(kind, name, find_unneeded(labels, retained))
 
     def _remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
-        """Remove some backups of one item and the remains of interrupted ones, and return the ids of the former."""
-        self.storage.remove_unfinished(f"{kind}/{name}")
+        """Remove some backups of one item and the remains of interrupted ones, and return the ids of the former.
+
+        Raises:
+            BackupAddressError: a bucket has refused a removal. It may lock young backups, so older ones were tried.
+            PermissionError: the same in a folder.
+        """
+        refusals: list[Exception] = []
+        retained = set[str]()
         for label in reversed(expired):  # so that none is left without the one on which it builds
+            if retained and label not in find_unneeded(expired, retained):
+                continue
             path = f"{kind}/{name}/{label.id}"
-            delete_data(PurePosixPath(path), Evidence("retention", label.id), remove=partial(self.storage.remove, path))
+            remove = partial(self.storage.remove, path)
+            try:
+                delete_data(PurePosixPath(path), Evidence("retention", label.id), remove=remove)
+            except (BackupAddressError, PermissionError) as error:
+                refusals.append(error)
+                retained.add(label.id)
+        self.storage.remove_unfinished(f"{kind}/{name}")
+        if refusals:
+            raise refusals[0]
         return [label.id for label in expired]
 
 
@@ -436,7 +452,7 @@ def write_file(repository: BackupRepository, backup: Backup, path: Path) -> None
 
 def choose_file_name(kind: str) -> str:
     """Return the name of the file with the content of a backup."""
-    return _FILES.get(kind, "content")
+    return CONTENT_FILES.get(kind, CONTENT)
 
 
 def hash_of(path: Path) -> str:

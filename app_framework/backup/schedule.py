@@ -19,6 +19,7 @@ from typing import Protocol
 from app_framework._internal.backoff import backoff
 from app_framework._internal.clock import Clock
 from app_framework.backup.deletions import mark_deleted
+from app_framework.backup.errors import BackupAddressError
 from app_framework.backup.history import describe_former_files, find_fault, group_former_files, spare_last_backups
 from app_framework.backup.labels import Label
 from app_framework.backup.node import NodeBackups
@@ -335,8 +336,13 @@ class BackupSchedule:
                 raise FrameworkError(f"{fault}, right after it was written. Check {repository.storage.address}")
             _logger.warning("%s; a full backup is made before any other one expires", fault)
             return await self._back_up(kind, name, incremental=False)
-        for removed in await asyncio.to_thread(repository._remove_expired, kind, name, expired):
-            _logger.debug("the backup %s/%s/%s was removed", kind, name, removed)
+        try:
+            for removed in await asyncio.to_thread(repository._remove_expired, kind, name, expired):
+                _logger.debug("the backup %s/%s/%s was removed", kind, name, removed)
+        except (BackupAddressError, PermissionError) as error:  # the new backup is complete all the same
+            _logger.warning(
+                "old backups of %s/%s remain until the storage permits their removal: %s", kind, name, error
+            )
         return backup
 
     # -- reports -------------------------------------------------------------------------------------------------------

@@ -7,9 +7,12 @@ renamed at the end. In a bucket, the manifest is written last. So an interrupted
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import tempfile
+import threading
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
@@ -20,10 +23,20 @@ from typing_extensions import override
 
 from app_framework._internal.system.durability import sync
 from app_framework.backup.errors import BackupAddressError
+from app_framework.backup.labels import ID, LABEL
 from app_framework.database.files.remote import open_bucket
 from app_framework.errors import plain_words
 
 MANIFEST = "manifest.json"
+CONTENT_FILES = {
+    "databases": "documents.db",
+    "tables": "entries.db",
+    "cluster": "cubes.json",
+    "nodes": "database.duckdb",
+}
+"""The file names that the format has fixed for the first kinds."""
+CONTENT = "content"
+"""The file name of all other kinds."""
 UNFINISHED = ".unfinished"
 """The ending of a directory that is being written."""
 UNFINISHED_RETAINED_S = 24 * 3600.0
@@ -33,6 +46,15 @@ PROBE_ATTEMPTS = 3
 PIECE_BYTES = 4 << 20
 OBJECT_BYTES_MAX = 9_000 * (10 << 20)
 """The largest object of a bucket, because pyarrow uploads at most 10,000 parts of 10 MiB. Larger files have several."""
+FIRST_PART_BYTES = 3 * PIECE_BYTES
+"""The bytes after which pyarrow has sent a part of an upload."""
+
+_OWN_NAMES = "|".join(map(re.escape, (MANIFEST, LABEL, CONTENT, *CONTENT_FILES.values())))
+_OWN_FILE = re.compile(rf"({_OWN_NAMES})(\.\d+|[.-]wal|-shm|-journal)?")
+"""The files of a backup, with the further objects of a large one, and the logs of a database that was being written."""
+_CHECKSUMS = "AWS_REQUEST_CHECKSUM_CALCULATION"
+_CHECKSUM_IS_MISSING = re.compile(r"checksum|content-?md5", re.IGNORECASE)
+_ENVIRONMENT = threading.Lock()
 
 
 class Storage(Protocol):
@@ -63,7 +85,10 @@ class Storage(Protocol):
         """Remove a directory. After an interruption it counts as unfinished."""
 
     def remove_unfinished(self, path: str) -> None:
-        """Remove what interrupted backups have left below a directory, if it is old."""
+        """Remove what interrupted backups have left in the directory of an item, if it is old.
+
+        Other programs may have put anything there, so only files with the names and the place of a backup are removed.
+        """
 
 
 def open_storage(address: str, spool: Path | None = None) -> Storage:
@@ -165,10 +190,17 @@ class FolderStorage(Storage):
     @override
     def remove_unfinished(self, path: str) -> None:
         for folder in (self._root / path).glob(f"*{UNFINISHED}"):
-            with suppress(FileNotFoundError):  # another node has just finished it
-                changed_s = max(entry.stat().st_mtime for entry in (folder, *folder.iterdir()))
-                if min(time.time(), folder.parent.stat().st_mtime) - changed_s > UNFINISHED_RETAINED_S:
-                    shutil.rmtree(folder, ignore_errors=True)
+            if folder.is_symlink():
+                continue
+            with suppress(OSError):  # another node has just finished it, or it is or has a file of another program
+                entries = [*folder.iterdir()]
+                changed_s = max(entry.lstat().st_mtime for entry in (folder, *entries))
+                if min(time.time(), folder.parent.stat().st_mtime) - changed_s <= UNFINISHED_RETAINED_S:
+                    continue
+                for entry in entries:
+                    if _OWN_FILE.fullmatch(entry.name):
+                        entry.unlink()
+                folder.rmdir()
 
 
 class BucketStorage(Storage):
@@ -185,13 +217,27 @@ class BucketStorage(Storage):
         except ImportError:
             reason = "S3 URLs require pyarrow. Install it with: pip install pyarrow"
             raise BackupAddressError(self.address, reason) from None
-        # Many servers with the protocol of S3 refuse the additional checksums. The manifest has one of its own.
-        os.environ.setdefault("AWS_REQUEST_CHECKSUM_CALCULATION", "when_required")
-        try:
-            self._files = open_bucket(f"s3://{bucket}{separator}{options}", attempts)
-        except (OSError, ValueError) as error:
-            raise BackupAddressError(self.address, str(error)) from None
         self._fs = fs
+        self._bucket = f"s3://{bucket}{separator}{options}"
+        self._attempts = attempts
+        # Many servers with the protocol of S3 refuse the additional checksums. The manifest has one of its own.
+        self._files = self._connect("when_required")
+
+    def _connect(self, checksums: str) -> Any:
+        """Return a client that adds checksums as given, unless the user has set the variable.
+
+        pyarrow has no option for this. The variable is removed again, because other clients of the process read it too.
+        """
+        with _ENVIRONMENT:
+            is_chosen = _CHECKSUMS in os.environ
+            os.environ.setdefault(_CHECKSUMS, checksums)
+            try:
+                return open_bucket(self._bucket, self._attempts)
+            except (OSError, ValueError) as error:
+                raise BackupAddressError(self.address, str(error)) from None
+            finally:
+                if not is_chosen:
+                    del os.environ[_CHECKSUMS]
 
     @override
     def folders(self, path: str) -> list[str]:
@@ -231,14 +277,35 @@ class BucketStorage(Storage):
     @override
     def commit(self, folder: Path, path: str) -> None:
         for file in sorted(folder.iterdir(), key=lambda file: file.name == MANIFEST):
-            with self._reaching(), file.open("rb") as source:
-                for number in range(1, file.stat().st_size // OBJECT_BYTES_MAX + 2):
-                    target = f"{self._root}/{path}/{_name_object(file.name, number)}"
-                    with self._files.open_output_stream(target) as copy:
-                        left = OBJECT_BYTES_MAX
-                        while left and (piece := source.read(min(left, PIECE_BYTES))):
-                            left -= copy.write(piece)
+            with self._reaching():
+                try:
+                    self._upload(file, path)
+                except OSError as error:
+                    if not _CHECKSUM_IS_MISSING.search(str(error).rpartition("AWS Error")[2]):  # without the key
+                        raise
+                    self._enable_checksums(error)
+                    self._upload(file, path)
         shutil.rmtree(folder)
+
+    def _upload(self, file: Path, path: str) -> None:
+        with file.open("rb") as source:
+            for number in range(1, file.stat().st_size // OBJECT_BYTES_MAX + 2):
+                target = f"{self._root}/{path}/{_name_object(file.name, number)}"
+                with self._files.open_output_stream(target) as copy:
+                    left = OBJECT_BYTES_MAX
+                    while left and (piece := source.read(min(left, PIECE_BYTES))):
+                        left -= copy.write(piece)
+                        if source.tell() == FIRST_PART_BYTES:
+                            copy.flush()  # else a refusal would only show after the whole file was sent
+
+    def _enable_checksums(self, refusal: OSError) -> None:
+        """Add a checksum to all further uploads, as a bucket with Object Lock demands."""
+        with _ENVIRONMENT:
+            chosen = os.environ.get(_CHECKSUMS)
+        if chosen is not None:
+            reason = f"{str(refusal).rstrip('.')}. Remove {_CHECKSUMS}={chosen} from the environment"
+            raise BackupAddressError(self.address, reason) from None
+        self._files = self._connect("when_supported")
 
     @contextmanager
     @override
@@ -257,14 +324,25 @@ class BucketStorage(Storage):
 
     @override
     def remove_unfinished(self, path: str) -> None:
-        selector = self._fs.FileSelector(f"{self._root}/{path}".rstrip("/"), allow_not_found=True, recursive=True)
-        files = [info for info in self._files.get_file_info(selector) if info.type == self._fs.FileType.File]
-        complete = {file.path.rpartition("/")[0] for file in files if file.base_name == MANIFEST}
+        item = f"{self._root}/{path}"
+        with self._reaching():
+            found = self._files.get_file_info(self._fs.FileSelector(item, allow_not_found=True, recursive=True))
+        files = [info for info in found if info.type == self._fs.FileType.File]
         now_s = min(time.time(), max((file.mtime_ns / 1e9 for file in files), default=0))
+        backups: dict[str, dict[str, float]] = defaultdict(dict)  # the names in each backup, with their ages
         for file in files:
-            folder = file.path.rpartition("/")[0]
-            if folder not in complete and now_s - file.mtime_ns / 1e9 > UNFINISHED_RETAINED_S:
-                self._delete(folder)
+            backup_id, _, name = file.path.removeprefix(f"{item}/").partition("/")
+            if ID.match(backup_id) and name:
+                backups[backup_id][name] = now_s - file.mtime_ns / 1e9
+        for backup_id, ages_s in backups.items():
+            if MANIFEST in ages_s or min(ages_s.values()) <= UNFINISHED_RETAINED_S:
+                continue
+            own = [name for name in ages_s if _OWN_FILE.fullmatch(name)]
+            if len(own) == len(ages_s):
+                self._delete(f"{item}/{backup_id}")
+                continue
+            for name in own:
+                self._delete_object(f"{item}/{backup_id}/{name}")
 
     def _delete(self, folder: str) -> None:
         """Delete all files of a directory in one request."""
@@ -273,6 +351,13 @@ class BucketStorage(Storage):
         except OSError as error:  # some servers refuse the empty file that then marks the directory above
             found = self._files.get_file_info(self._fs.FileSelector(folder, allow_not_found=True))
             if found:
+                raise BackupAddressError(self.address, str(error)) from None
+
+    def _delete_object(self, path: str) -> None:
+        try:
+            self._files.delete_file(path)
+        except OSError as error:  # as in `_delete`
+            if self._files.get_file_info(path).type == self._fs.FileType.File:
                 raise BackupAddressError(self.address, str(error)) from None
 
     @contextmanager

@@ -14,11 +14,12 @@ import httpx
 import pytest
 
 from app_framework.backup import Backup, BackupRepository, open_storage, storage
-from app_framework.backup.errors import DamagedBackupError, UnknownBackupError
+from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
 from app_framework.backup.source import BackupContent
 from app_framework.backup.storage import UNFINISHED_RETAINED_S
 from app_framework.database.files import remote
 from tests.acceptance.trouble import free_port
+from tests.backup.memory_bucket import MemoryBucket, StoredObject, memory_bucket as memory_bucket
 
 START = datetime(2026, 12, 1, tzinfo=UTC)
 
@@ -194,3 +195,107 @@ def test_backups_of_nodes_with_different_clocks_stay_in_order(tmp_path: Path) ->
     first, second = write(repository, 1, "a"), write(repository, 0.9, "b")
     assert second.time > first.time
     assert texts(repository, tmp_path) == ["a", "b"]
+
+
+# -- files of other programs -------------------------------------------------------------------------------------------
+
+ITEM = "shop/databases/Spade"
+INTERRUPTED = "2026-11-01T00-00-00.000Z-full"
+
+
+@pytest.mark.promise
+def test_only_files_of_interrupted_backups_are_removed_from_a_bucket(memory_bucket: MemoryBucket) -> None:
+    repository = BackupRepository(open_storage(memory_bucket.address))
+    complete = write(repository, 0, "a")
+    foreign = [
+        ".DS_Store",
+        "documents.db",
+        "notes/documents.db",
+        f"copy/{INTERRUPTED}/documents.db",
+        f"{complete.id}/@eaDir/thumbnail",
+        f"{INTERRUPTED}/notes.txt",
+        f"{INTERRUPTED}/copy/documents.db",
+        f"{INTERRUPTED}.old/documents.db",
+        "2026-11-02T00-00-00.000Z-full",
+    ]
+    running = "2026-11-03T00-00-00.000Z-full"
+    remains = [f"{INTERRUPTED}/documents.db", "2026-11-04T00-00-00.000Z-incremental/documents.db.2"]
+    for name in (*foreign, *remains, f"{running}/documents.db"):
+        memory_bucket.objects[f"{ITEM}/{name}"] = StoredObject()
+    for stored in memory_bucket.objects.values():
+        stored.time -= timedelta(seconds=2 * UNFINISHED_RETAINED_S)
+    memory_bucket.objects[f"{ITEM}/{running}/documents.db.2"] = StoredObject()
+    before = memory_bucket.list_files()
+    repository.remove_old("databases", "Spade", before=START)
+    assert before - memory_bucket.list_files() == {f"{ITEM}/{name}" for name in remains}
+
+
+@pytest.mark.promise
+def test_only_files_of_interrupted_backups_are_removed_from_a_folder(tmp_path: Path) -> None:
+    repository = BackupRepository(open_storage(str(tmp_path)))
+    complete = write(repository, 0, "a")
+    item = (tmp_path / complete.path).parent
+    foreign = [".DS_Store", "download.unfinished", "novel.unfinished/chapter.txt", "a.unfinished/copy/documents.db"]
+    remains = ["a.unfinished/documents.db", "b.unfinished/documents.db-journal"]
+    for name in (*foreign, *remains):
+        (item / name).parent.mkdir(parents=True, exist_ok=True)
+        (item / name).touch()
+    if sys.platform != "win32":
+        (item / "link.unfinished").symlink_to(complete.id)
+    long_ago = time.time() - 2 * UNFINISHED_RETAINED_S
+    before = set(item.rglob("*"))
+    for path in before:
+        os.utime(path, (long_ago, long_ago), follow_symlinks=not path.is_symlink())
+    repository.remove_old("databases", "Spade", before=START)
+    assert before - set(item.rglob("*")) == {item / name for name in (*remains, "b.unfinished")}
+
+
+# -- Object Lock -------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("demands_checksums", [True, False])
+def test_uploads_have_checksums_only_if_the_bucket_demands_them(
+    memory_bucket: MemoryBucket, tmp_path: Path, demands_checksums: bool
+) -> None:
+    memory_bucket.demands_checksums = demands_checksums
+    repository = BackupRepository(open_storage(memory_bucket.address))
+    expired = write(repository, 0, "a")
+    write(repository, 1, "B", incremental=False)
+    write(repository, 2, "c")
+    restarted = BackupRepository(open_storage(memory_bucket.address))
+    assert restarted.remove_old("databases", "Spade", before=START + timedelta(days=2)) == [expired.id]
+    assert not any(expired.id in key for key in memory_bucket.objects)
+    assert texts(restarted, tmp_path) == ["B", "c"]
+    assert "AWS_REQUEST_CHECKSUM_CALCULATION" not in os.environ
+
+
+@pytest.mark.slow
+def test_a_large_file_is_not_sent_twice_to_a_bucket_with_object_lock(
+    memory_bucket: MemoryBucket, tmp_path: Path
+) -> None:
+    memory_bucket.demands_checksums = True
+    repository = BackupRepository(open_storage(memory_bucket.address))
+    size = 3 * storage.FIRST_PART_BYTES
+    write(repository, 0, "x" * size)
+    assert [len(text) for text in texts(repository, tmp_path)] == [size]
+    assert 0 < memory_bucket.refused_bytes <= storage.FIRST_PART_BYTES
+
+
+def test_the_variable_that_turns_checksums_off_is_named(
+    memory_bucket: MemoryBucket, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    memory_bucket.demands_checksums = True
+    monkeypatch.setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "when_required")
+    with pytest.raises(BackupAddressError, match="Remove AWS_REQUEST_CHECKSUM_CALCULATION=when_required"):
+        write(BackupRepository(open_storage(memory_bucket.address)), 0, "a")
+
+
+@pytest.mark.promise
+def test_a_locked_backup_keeps_its_base_but_no_older_backups(memory_bucket: MemoryBucket) -> None:
+    repository = BackupRepository(open_storage(memory_bucket.address))
+    ids = [write(repository, day, str(day), incremental=day % 2 == 1).id for day in range(5)]
+    memory_bucket.locked = {key for key in memory_bucket.objects if ids[3] in key}
+    with pytest.raises(BackupAddressError, match="locked"):
+        repository.remove_old("databases", "Spade", before=START + timedelta(days=5))
+    assert repository.ids("databases", "Spade") == ids[2:]

@@ -215,3 +215,22 @@ def test_tasks_are_backed_up_and_protect_an_empty_database(tmp_path: Path) -> No
             assert not await databases.is_free("Empty")
 
     simulate(main)
+
+
+@pytest.mark.slow
+def test_a_storage_that_refuses_removals_fails_no_backup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def refuse(*_: object) -> None:
+        raise PermissionError("locked")
+
+    async def main() -> None:
+        async with scheduled(tmp_path, "a") as (_, schedules):
+            schedules["a"]._full = OFTEN
+            await asyncio.sleep(7 * PERIOD.total_seconds())
+            assert len(made(tmp_path)) == 7
+
+    monkeypatch.setattr("app_framework.backup.storage.FolderStorage.remove", refuse)
+    simulate(main)
+    assert "old backups of databases/Spade remain until the storage permits their removal: locked" in caplog.text
+    assert "is not backed up yet" not in caplog.text
