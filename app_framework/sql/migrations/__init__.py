@@ -9,7 +9,7 @@ databases (`postgresql_operations`, `sqlite_operations`).
 from __future__ import annotations
 
 from app_framework.sql.migrations.column_types import RawType
-from app_framework.sql.migrations.helpers import DialectSql, refuse_rounding
+from app_framework.sql.migrations.helpers import DialectSql, refuse_data_loss, refuse_rounding
 from app_framework.sql.migrations.runner import Migrations
 
-__all__ = ["DialectSql", "Migrations", "RawType", "refuse_rounding"]
+__all__ = ["DialectSql", "Migrations", "RawType", "refuse_data_loss", "refuse_rounding"]

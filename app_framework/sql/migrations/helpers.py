@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import sqlalchemy as sa
 from alembic import op
+from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.compiler import SQLCompiler
 
+from app_framework.database.model.quoting import literal
 from app_framework.sql.errors import MigrationError
 from app_framework.sql.migrations.column_types import resolve_type
+from app_framework.sql.migrations.history import Drop
 from app_framework.sql.migrations.sql_text import DIALECTS, POSTGRESQL, SQLITE, escape_colons, quote
+from app_framework.sql.plain_text import plain_text
+
+PRINTED_FOR = "printed_for"
+"""The attribute of Alembic's configuration with a connection to the database for which SQL is only printed."""
 
 
 class DialectSql(sa.ColumnElement[Any]):
@@ -58,3 +66,66 @@ def refuse_rounding(
         raise MigrationError(
             f"the new type of {table}.{column} would change the value {value}; to allow that, remove `refuse_rounding`"
         )
+
+
+def refuse_data_loss(table: str, column: str | None = None, *, schema: str | None = None) -> None:
+    """Fail if a column has a value, or, without a column, if a table has a row.
+
+    Raises:
+        MigrationError: when it has.
+    """
+    drop = Drop(schema, table, column)
+    rename = "op.rename_table" if column is None else "op.alter_column with new_column_name"
+    refusal = (
+        f"it would drop the {drop} with its values; if that was renamed, replace the steps that add and drop it with "
+        f"{rename}; then, or to allow the loss, remove this line `refuse_data_loss`"
+    )
+    if op.get_context().dialect.name == POSTGRESQL:
+        _refuse_in_postgresql(drop, refusal)
+    elif _has_values(drop):
+        raise MigrationError(refusal)
+
+
+def _refuse_in_postgresql(drop: Drop, refusal: str) -> None:
+    """Let the server check, so that the SQL of `af migrate sql` has the guard too.
+
+    The lock is that of the drop, so no value arrives in between. A policy may hide rows, which then count as present.
+    """
+    table = quote(drop.schema, drop.table)
+    condition = f" WHERE num_nonnulls({quote(drop.column)}) > 0" if drop.column else ""
+    guard = f"""DO $guard$ BEGIN
+    LOCK TABLE {table};
+    IF row_security_active({literal(table)}) OR EXISTS (SELECT FROM {table}{condition}) THEN
+        RAISE USING MESSAGE = {literal(refusal)};
+    END IF;
+END $guard$"""  # noqa: S608 - the names are quoted
+    try:
+        op.execute(plain_text(guard))
+    except DBAPIError as error:
+        if refusal not in str(error.orig):
+            raise
+        raise MigrationError(refusal) from None
+
+
+def _has_values(drop: Drop) -> bool:
+    config = op.get_context().config
+    printed_for = config.attributes.get(PRINTED_FOR) if config is not None else None
+    if printed_for is None and op.get_context().as_sql:
+        raise MigrationError(f"the values of the {drop} cannot be checked without a connection; use `af migrate sql`")
+    connection = printed_for or op.get_bind()
+    inspector = sa.inspect(connection)
+    schema = drop.schema
+    if connection.dialect.name == SQLITE and schema not in inspector.get_schema_names():
+        schema = None  # all tables are in its one file
+    if printed_for is not None and not _exists(inspector, replace(drop, schema=schema)):
+        return False  # an earlier migration creates it
+    columns = [sa.column(drop.column)] if drop.column else []
+    rows = sa.table(drop.table, *columns, schema=schema)
+    query = sa.select(1).select_from(rows).where(*(column.is_not(None) for column in rows.c)).limit(1)
+    return connection.scalar(query) is not None
+
+
+def _exists(inspector: sa.Inspector, drop: Drop) -> bool:
+    if not inspector.has_table(drop.table, drop.schema):
+        return False
+    return drop.column in (None, *(column["name"] for column in inspector.get_columns(drop.table, drop.schema)))

@@ -11,6 +11,7 @@ import ast
 import contextlib
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -46,6 +47,19 @@ _OPERATIONS: dict[str, Any] = {
 }
 
 
+@dataclass(frozen=True, slots=True)
+class Drop:
+    """A table or a column that is dropped."""
+
+    schema: str | None
+    table: str
+    column: str | None = None
+
+    def __str__(self) -> str:
+        name = ".".join(filter(None, (self.schema, self.table, self.column)))
+        return f"column {name}" if self.column else f"table {name}"
+
+
 def read_declared_tables(scripts: Iterable[Script]) -> list[TableStructure]:
     """Return the tables as some migrations leave them."""
     tables: dict[tuple[str | None, str], TableStructure] = {}
@@ -56,14 +70,13 @@ def read_declared_tables(scripts: Iterable[Script]) -> list[TableStructure]:
     return list(tables.values())
 
 
-def list_drops(script: Script) -> list[str]:
-    """Return the tables and columns that a migration drops, such as `column orders.note`."""
-    drops = []
-    for operation, _ in _read_operations(script):
-        if isinstance(operation, ops.DropTableOp | ops.DropColumnOp):
-            names = (operation.schema, operation.table_name, column := getattr(operation, "column_name", None))
-            drops.append(f"{'column' if column else 'table'} {'.'.join(filter(None, names))}")
-    return drops
+def list_drops(script: Script) -> list[Drop]:
+    """Return the tables and columns that a migration drops."""
+    return [
+        Drop(operation.schema, operation.table_name, getattr(operation, "column_name", None))
+        for operation, _ in _read_operations(script)
+        if isinstance(operation, ops.DropTableOp | ops.DropColumnOp)
+    ]
 
 
 def _read_operations(script: Script) -> Iterator[tuple[Any, str | None]]:

@@ -9,6 +9,7 @@ from sqlalchemy.schema import CreateSequence
 
 from app_framework.sql.migrations import python_code as code
 from app_framework.sql.migrations.column_types import find_enum, resolve_type
+from app_framework.sql.migrations.history import Drop
 from app_framework.sql.migrations.schema import ColumnSchema, ConstraintSchema, TableStructure
 from app_framework.sql.migrations.sql_text import DIALECTS, POSTGRESQL, find_columns, quote
 
@@ -22,11 +23,13 @@ class MigrationPlan:
     Attributes:
         differences: the changes in words, such as `add column orders.discount`.
         warnings: the steps that need a decision before they run on a database with rows.
+        derived: the dropped columns whose values were computed from others, so that nothing is lost.
     """
 
     def __init__(self, before: Sequence[TableStructure], after: Sequence[TableStructure]) -> None:
         self.differences: list[str] = []
         self.warnings: list[str] = []
+        self.derived: set[Drop] = set()
         self._steps: list[str] = []
         self._before = {table.key: table for table in before}
         self._after = {table.key: table for table in after}
@@ -176,6 +179,9 @@ class MigrationPlan:
 
     def _drop_column(self, table: TableStructure, column: ColumnSchema) -> None:
         self._add(code.write_operation("drop_column", table, repr(column.name)), f"remove column {table}.{column.name}")
+        successor = self._after[table.key].columns.get(column.name)
+        if column.computed is not None and (successor is None or successor.computed is not None):
+            self.derived.add(Drop(table.schema, table.name, column.name))
 
     def _add_column(self, table: TableStructure, column: ColumnSchema) -> None:
         needs_values = not (column.nullable or column.default or column.computed or column.identity)

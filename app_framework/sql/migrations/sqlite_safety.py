@@ -64,6 +64,7 @@ def record_statements(connection: Connection, migrate: Callable[[Connection], No
         copy.connection.set_trace_callback(record)
         copy.begin()
         migrate(copy)
+        copy.connection.set_trace_callback(None)  # closing the copy rolls it back
     return "".join(f"{statement};\n\n" for statement in (*statements, "PRAGMA foreign_key_check", "COMMIT"))
 
 

@@ -94,7 +94,7 @@ def test_drops_are_announced_and_no_file_is_overwritten(project: Af, folder: Pat
     warnings = project("migrate", "new", text).stderr
     assert "warning: This migration drops the column orders.note with all its data." in warnings
     assert "warning: This migration drops the table old with all its data." in warnings
-    assert project("migrate").output.endswith(f"({text})\n")
+    assert project("migrate").output.endswith(f"({text})\n")  # neither has values
     assert project("migrate", "new", text).stderr == ""
     assert len(list((folder / "migrations").glob("*.py"))) == 2
 

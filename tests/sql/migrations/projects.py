@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,6 +25,11 @@ def empty(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
         return
     with fresh_database(request.getfixturevalue("server")) as address:
         yield address
+
+
+def allow_data_loss(migration: Path) -> None:
+    """Remove the guards of a generated migration, as its author does."""
+    migration.write_text(re.sub(r" +refuse_data_loss\(.*\n", "", migration.read_text()))
 
 
 def runner(address: str, folder: Path, *sources: object) -> ContextRunner:

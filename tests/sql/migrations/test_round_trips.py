@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import random
+import re
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -25,6 +26,7 @@ from sqlmodel import AutoString
 from app_framework.sql import DatabaseSettings, MigrationError, Migrations, SqlDatabase
 from app_framework.sql.database import read_address
 from app_framework.testing import fresh_database
+from tests.sql.migrations.projects import allow_data_loss
 
 SYSTEMS = ("sqlite", "postgresql")
 CONVENTION = {
@@ -284,7 +286,11 @@ def run_round_trip(
         for name, each in changes.items():
             if system == "postgresql" or not each.only_on_postgresql:
                 assert f"c_{name}" in f"{refusal.value}", (system, name)
-    print(call(author, after, "create", "second").read_text())
+    second = call(author, after, "create", "second")
+    print(second.read_text())
+    guarded = re.findall(r"refuse_data_loss\('customers', 'c_(\w+)'", second.read_text())
+    assert sorted(guarded) == sorted(name for name in names if name.startswith("dropped_"))
+    allow_data_loss(second)
     for system in SYSTEMS:
         assert "CREATE TABLE" in call(system, after, "statements")
         call(system, after, "upgrade")

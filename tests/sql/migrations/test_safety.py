@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import io
+import sqlite3
 import textwrap
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +27,7 @@ from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.database import read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
+from tests.sql.migrations.projects import allow_data_loss, empty as empty
 from tests.sql.pgbouncer import run_pgbouncer
 
 
@@ -178,6 +180,72 @@ def test_a_value_that_does_not_fit_its_new_type_is_refused(each: Project, old: A
     assert each.sql("SELECT * FROM things") == before
 
 
+LOSSES = {
+    "renamed column": (lambda: things(sa.Column("b", sa.Integer)), "column things.a"),
+    "computed column": (
+        lambda: things(sa.Column("a", sa.Integer, sa.Computed("1", persisted=True))),
+        "column things.a",
+    ),
+    "renamed table": (lambda: sa.Table("others", sa.MetaData(), sa.Column("a", sa.Integer)).metadata, "table things"),
+}
+
+
+def check_loss_is_refused(project: Project, loss: str) -> None:
+    make_models, dropped = LOSSES[loss]
+    project.follow(things(sa.Column("a", sa.Integer)))
+    before = project.sql("INSERT INTO things VALUES (1, NULL), (2, 0)", "SELECT * FROM things")
+    migration = project.call("create", "loss", models=make_models())
+    refusal = f"drop the {dropped} with its values.*remove this line `refuse_data_loss`"
+    with pytest.raises(MigrationError, match=refusal):
+        project.call("upgrade")
+    with pytest.raises((MigrationError, sa.exc.DBAPIError), match=refusal):
+        project.sql(project.call("statements"))
+    assert project.sql("SELECT * FROM things") == before
+    allow_data_loss(migration)
+    project.call("upgrade")
+    project.call("check", models=make_models())
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("loss", LOSSES)
+def test_values_are_dropped_only_after_the_guard_is_removed(lite: Project, loss: str) -> None:
+    check_loss_is_refused(lite, loss)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("loss", ["renamed column", "renamed table"])
+def test_each_database_refuses_to_drop_values(empty: str, tmp_path: Path, loss: str) -> None:
+    check_loss_is_refused(Project(empty, tmp_path / "migrations"), loss)
+
+
+@pytest.mark.slow
+def test_a_column_without_values_is_dropped_and_a_downgrade_has_no_guard(each: Project) -> None:
+    each.follow(things(sa.Column("it's 100% :a", sa.Integer)))
+    each.sql("INSERT INTO things VALUES (1, NULL)")
+    each.follow(things(sa.Column("b", sa.Integer)))
+    each.sql("UPDATE things SET b = 1")
+    each.call("downgrade", "base")
+    assert "CREATE TABLE things" in each.call("statements")  # although the guard has no table to check yet
+
+
+@pytest.mark.slow
+def test_rows_that_a_policy_hides_are_not_dropped(pg: Project) -> None:
+    pg.follow(things(sa.Column("a", sa.Integer)))
+    pg.sql("INSERT INTO things VALUES (1, 1)", "ALTER TABLE things ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    pg.sql("ALTER TABLE things OWNER TO pg_monitor")  # a role that exists, and is no superuser
+    pg.call("create", "less", models=things())
+    with pytest.raises(sa.exc.DBAPIError, match="refuse_data_loss"):
+        pg.sql("GRANT ALL ON alembic_version TO pg_monitor", "SET ROLE pg_monitor", pg.call("statements"))
+
+
+def test_the_printed_statements_migrate_sqlite(lite: Project, tmp_path: Path) -> None:
+    lite.call("create", "first", models=things())
+    statements = lite.call("statements")
+    with closing(sqlite3.connect(tmp_path / "test.db")) as connection:
+        connection.executescript(statements)
+    assert lite.sql("SELECT * FROM things") == []
+
+
 @pytest.mark.slow
 def test_a_required_column_without_a_default_is_announced(each: Project) -> None:
     each.follow(things())
@@ -283,6 +351,7 @@ def test_what_only_postgresql_has_is_written_and_compared(pg: Project) -> None:
     pg.sql("DROP VIEW letters")
     pg.follow(make("a", "c"))
     assert pg.sql("SELECT letters::text, number, serial FROM things") == [("{a}", 100, 5)]
+    pg.sql("DELETE FROM things")
     pg.follow(sa.Table("others", sa.MetaData(), sa.Column("a", sa.Integer)).metadata)
 
 
@@ -321,7 +390,12 @@ def test_an_own_environment_still_runs_and_names_its_drops(each: Project) -> Non
         "with context.begin_transaction():\n    context.run_migrations()\n"
     )
     each.follow(things(sa.Column("a", sa.Integer)))
-    assert "column things.a" in each.call("_draft", "less", models=things())[1][0]
+    each.sql("INSERT INTO things VALUES (1, 1)")
+    migration, warnings = each.call("_draft", "less", models=things())
+    assert "column things.a" in warnings[0]
+    with pytest.raises(MigrationError, match="refuse_data_loss"):
+        each.call("upgrade")
+    allow_data_loss(migration)
     each.call("upgrade")
     each.call("check", models=things())
 
