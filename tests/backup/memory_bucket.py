@@ -78,7 +78,9 @@ class _Handler(BaseHTTPRequestHandler):
         return is_valid
 
     def do_PUT(self) -> None:
-        has_checksum = any(re.match("content-md5|x-amz-(checksum-|trailer)", name, re.I) for name in self.headers)
+        has_checksum = any(
+            re.match("content-md5|x-amz-(checksum-|trailer)", name, re.IGNORECASE) for name in self.headers
+        )
         if self.server.demands_checksums not in (None, has_checksum):
             self.server.refused_bytes += len(self.body)
             self.refuse(400, "InvalidRequest", "unsupported header" if has_checksum else NO_CHECKSUM)

@@ -19,6 +19,8 @@ OUR_FUNCTIONS = (
     "SELECT oid FROM pg_proc WHERE pronamespace = to_regnamespace('app_framework')"
     f" AND proname IN ('{FUNCTION}', 'record_change')"
 )
+MISSES = "missed_changes"
+"""The sequence that the function sets if it cannot record a change."""
 GRANTS = "`GRANT USAGE ON SCHEMA app_framework` and `GRANT SELECT ON ALL TABLES IN SCHEMA app_framework`"
 
 _RECORDS = f"""
@@ -28,6 +30,13 @@ _RECORDS = f"""
             WHERE oid IN ({OUR_FUNCTIONS})) AS is_writable
     FROM pg_class
     WHERE relnamespace = to_regnamespace('app_framework') AND relname IN ('changes', 'ended_transactions')
+"""
+# It has a row if the function reports its failures. That of version 0.11 does not.
+_MISSES = f"""
+    SELECT pg_class.oid, has_table_privilege(pg_class.oid, 'SELECT') AS is_readable
+    FROM pg_class JOIN pg_proc ON pronamespace = relnamespace
+    WHERE relnamespace = to_regnamespace('app_framework') AND relname = '{MISSES}' AND proname = '{FUNCTION}'
+        AND strpos(prosrc, '{MISSES}') > 0 AND has_table_privilege(proowner, pg_class.oid, 'UPDATE')
 """
 # `xmin` is the transaction that last wrote a row of the catalogue. It reveals a change that was undone since, such as
 # a trigger that was off for a moment. That of `pg_class` is left out, because VACUUM and GRANT may change it.
@@ -52,6 +61,7 @@ WITH RECURSIVE tree(oid) AS (
         WHERE tgrelid IN (TABLE tree) AND tgfoid IN ({OUR_FUNCTIONS})
     UNION ALL SELECT CAST(srrelid AS text) FROM pg_subscription_rel WHERE srrelid IN (TABLE tree)
     UNION ALL SELECT CAST(records AS text) FROM ({_RECORDS}) AS records
+    UNION ALL SELECT CAST(misses AS text) FROM ({_MISSES}) AS misses
     UNION ALL SELECT CAST(CAST(to_regclass(:name) AS oid) AS text)
 )
 SELECT encode(sha256(convert_to(coalesce(string_agg(fact, ' ' ORDER BY fact COLLATE "C"), ''), 'UTF8')), 'hex')
@@ -139,7 +149,7 @@ def read_recording(connection: Connection, table: str, shown: str = "", key: str
         gap = f"{unrecorded} while its triggers are disabled. Run `ALTER TABLE {name} ENABLE TRIGGER USER`"
         found = Recording(source, recorded, gap=gap, is_absent=any(trigger.mode == "D" for trigger in markers))
         return replace(_check_records(found, connection), needs_upgrade=False)
-    found = _check_tables(Recording(source, recorded), tables, triggers)
+    found = _check_misses(_check_tables(Recording(source, recorded), tables, triggers), connection)
     if not all(trigger.is_current for trigger in markers):
         found = replace(found, warning=f"the triggers of {root.name} are from version 0.2. {_UPGRADE}")
         found = replace(found, needs_upgrade=True)
@@ -177,6 +187,20 @@ def _check_tables(found: Recording, tables: Sequence[Any], triggers: Sequence[An
 
 def _fires_for_clients(trigger: Any) -> bool:
     return trigger.mode in _IN_ORIGIN and not trigger.has_condition
+
+
+def _check_misses(found: Recording, connection: Connection) -> Recording:
+    """Add the reason why a change that a trigger cannot record would go unnoticed."""
+    unnoticed = (
+        "a change that a trigger cannot record, as after a `lock_timeout`, only arrives with the next comparison"
+    )
+    sequence = connection.execute(text(_MISSES)).first()
+    if sequence is None:
+        return replace(found, warning=found.warning or f"{unnoticed}. {_UPGRADE}", needs_upgrade=True)
+    if not sequence.is_readable:
+        hint = f"The user needs `GRANT SELECT ON SEQUENCE app_framework.{MISSES}`"
+        return replace(found, warning=found.warning or f"{unnoticed}. {hint}")
+    return found
 
 
 def _check_records(found: Recording, connection: Connection) -> Recording:

@@ -6,6 +6,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
+from itertools import chain
 
 from sqlalchemy import Connection, text
 
@@ -25,6 +27,10 @@ SELECT concat_ws('/', system_identifier, timeline_id, (SELECT oid FROM pg_databa
     CAST(pg_current_snapshot() AS text), pg_is_in_recovery()
 FROM pg_control_system(), pg_control_checkpoint()
 """
+_REPLAY = """
+SELECT extract(epoch FROM pg_postmaster_start_time()), pg_backend_pid(),
+    CAST(coalesce(pg_last_wal_replay_lsn() - '0/0', 0) AS bigint)
+"""
 _RUNNING = f"""
 SELECT id FROM (
     SELECT unnest(CAST(:running AS bigint[])) UNION ALL SELECT generate_series(CAST(:first AS bigint), :last)
@@ -34,15 +40,47 @@ ORDER BY id LIMIT {RUNNING_MAX + 1}
 
 
 @dataclass(frozen=True, slots=True)
+class Replay:
+    """How far a standby has replayed the log of its primary."""
+
+    started: Decimal  # the start of the standby, which identifies it
+    process: int  # the one that serves the connection
+    log_bytes: int
+
+    def covers(self, earlier: Replay | None) -> bool:
+        """Return whether this standby has all commits that one had earlier. They show just before the number grows."""
+        return earlier is not None and (self.started == earlier.started or self.log_bytes > earlier.log_bytes)
+
+    def is_same_process(self, other: Replay | None) -> bool:
+        """Return whether both were read through one connection to one standby."""
+        return other is not None and (self.started, self.process) == (other.started, other.process)
+
+
+@dataclass(frozen=True, slots=True)
 class CopiedChanges:
     """The changes that a table has."""
 
     server: str  # identifies the server and its history, in which transactions have their numbers
     snapshot: str  # the transactions that had ended, as a `pg_snapshot`
+    replay: Replay | None = None  # that of the standby after it was examined. It is not stored
 
     def continues(self, earlier: CopiedChanges) -> bool:
         """Return whether both positions are from one history, and this one is not older."""
         return self.server == earlier.server and _parse(self.snapshot)[1] >= _parse(earlier.snapshot)[1]
+
+    def has_ended_any(self, earlier: CopiedChanges, *, before: int) -> bool:
+        """Return whether a transaction with an ID below a limit has ended since an earlier position.
+
+        >>> first = CopiedChanges("a", "10:12:10")
+        >>> [CopiedChanges("a", now).has_ended_any(first, before=13) for now in ("10:15:10,12", "10:15:10", "12:12:")]
+        [False, True, True]
+        """
+        _, earlier_end, earlier_running = _parse(earlier.snapshot)
+        _, end, running = _parse(self.snapshot)
+        still_running = set(running)
+        limit = min(before, end)
+        candidates = chain(earlier_running, range(earlier_end, limit))
+        return any(transaction_id < limit and transaction_id not in still_running for transaction_id in candidates)
 
 
 def read_position(connection: Connection) -> tuple[CopiedChanges, bool]:
@@ -55,12 +93,15 @@ def add_running(connection: Connection, position: CopiedChanges, earlier: Iterab
     """Return the position of a standby with its running transactions, which its snapshots leave out.
 
     Transactions may end while they are examined, so the position only holds for a snapshot that is taken afterwards.
-    Those that had ended at the latest of the `earlier` positions are not examined again.
+    Those that had ended at the latest of the `earlier` positions are not examined again, unless that is from another
+    standby, which may be ahead.
     """
+    replay = read_replay(connection)
+    reached = [other for other in earlier if position.continues(other) and replay.covers(other.replay)]
     oldest, end, _ = _parse(position.snapshot)
     first = oldest
     known = list[int]()
-    if snapshots := [_parse(other.snapshot) for other in earlier if position.continues(other)]:
+    if snapshots := [_parse(other.snapshot) for other in reached]:
         _, examined, known = max(snapshots, key=lambda snapshot: snapshot[1])
         first = max(oldest, examined)
     end = min(end, first + EXAMINED_MAX)
@@ -72,7 +113,12 @@ def add_running(connection: Connection, position: CopiedChanges, earlier: Iterab
     running = [*connection.scalars(text(_RUNNING), candidates)]
     if len(running) > RUNNING_MAX:
         end = running.pop()
-    return CopiedChanges(position.server, f"{oldest}:{end}:{','.join(map(str, running))}")
+    return CopiedChanges(position.server, f"{oldest}:{end}:{','.join(map(str, running))}", read_replay(connection))
+
+
+def read_replay(connection: Connection) -> Replay:
+    """Return the state of the standby that serves a connection."""
+    return Replay(*connection.execute(text(_REPLAY)).one())
 
 
 def read_keys(connection: Connection, source: str, position: CopiedChanges, limit: int) -> Sequence[str] | None:

@@ -9,7 +9,16 @@ from datetime import datetime
 from app_framework.database.feeding.row_copy import RowCopy
 from app_framework.database.model.changes import Change
 from app_framework.sql.following.catalogue import Recording
+from app_framework.sql.following.misses import Misses
 from app_framework.sql.following.records import CopiedChanges
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """The state of the database in the snapshot from which tables are read."""
+
+    changes: CopiedChanges
+    misses: Misses
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +28,7 @@ class SourceState:
     changes: CopiedChanges
     relations: Sequence[int]  # the tables and views that the query reads
     catalogue: str  # their fingerprint
+    misses: Misses
     is_unpadded: bool = True  # False for the rows of an earlier release, which has stored the padding of `char(n)`
 
 
@@ -45,4 +55,5 @@ class Step:
     @property
     def position(self) -> dict[str, object]:
         """The state as the database stores it."""
-        return {**asdict(self.state), "agreed": self.agreed.isoformat()}
+        changes = {"server": self.state.changes.server, "snapshot": self.state.changes.snapshot}
+        return {**asdict(self.state), "changes": changes, "agreed": self.agreed.isoformat()}

@@ -19,7 +19,7 @@ from sqlalchemy import Connection, text
 from sqlalchemy.exc import DBAPIError
 
 from app_framework.database.model.quoting import literal
-from app_framework.sql.following.catalogue import EVENTS, FUNCTION, OUR_FUNCTIONS, quote_table, read_recording
+from app_framework.sql.following.catalogue import EVENTS, FUNCTION, MISSES, OUR_FUNCTIONS, quote_table, read_recording
 from app_framework.sql.plain_text import plain_text
 
 _logger = logging.getLogger(__name__)
@@ -73,7 +73,13 @@ BEGIN
     BEGIN
         INSERT INTO app_framework.changes (source, key) SELECT NULL, NULL WHERE false;
     EXCEPTION WHEN OTHERS THEN
-        RETURN NULL; -- the table or the right is gone, which nodes report
+        -- The table is locked, or it or the right is gone. Standbys would see only every 33rd `nextval`.
+        BEGIN
+            PERFORM setval('app_framework.{MISSES}', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint);
+        EXCEPTION WHEN OTHERS THEN
+            NULL; -- the sequence or the right is gone, which nodes report
+        END;
+        RETURN NULL;
     END;
     BEGIN
         IF tg_level = 'ROW' THEN
@@ -96,6 +102,21 @@ BEGIN
     END IF;
     INSERT INTO app_framework.changes (source, key) SELECT tg_argv[0], unnest(keys);
     RETURN NULL;
+END $$
+"""
+# Its value is only a time, so everybody who may use the schema may read it. Readers then need no further grant.
+_MISSES = f"""
+DO $$
+DECLARE
+    recorder regrole := (SELECT proowner FROM pg_proc WHERE oid = 'app_framework.{FUNCTION}'::regproc);
+BEGIN
+    IF to_regclass('app_framework.{MISSES}') IS NULL THEN
+        CREATE SEQUENCE app_framework.{MISSES};
+        GRANT SELECT ON SEQUENCE app_framework.{MISSES} TO PUBLIC;
+    END IF;
+    IF NOT has_sequence_privilege(recorder, 'app_framework.{MISSES}', 'UPDATE') THEN
+        EXECUTE 'GRANT UPDATE ON SEQUENCE app_framework.{MISSES} TO ' || recorder;
+    END IF;
 END $$
 """
 # A record may be from a transaction that ended long after it began. So each call notes which transactions have ended,
@@ -126,6 +147,7 @@ END $$
 _SHARED = (
     _TABLES,
     _RECORD_KEYS,
+    _MISSES,
     _REMOVE_OLD_CHANGES,
     "GRANT EXECUTE ON FUNCTION app_framework.remove_old_changes(interval) TO PUBLIC",
 )

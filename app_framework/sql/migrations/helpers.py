@@ -98,7 +98,7 @@ def _refuse_in_postgresql(drop: Drop, refusal: str) -> None:
     IF row_security_active({literal(table)}) OR EXISTS (SELECT FROM {table}{condition}) THEN
         RAISE USING MESSAGE = {literal(refusal)};
     END IF;
-END $guard$"""  # noqa: S608 - the names are quoted
+END $guard$"""
     try:
         op.execute(plain_text(guard))
     except DBAPIError as error:

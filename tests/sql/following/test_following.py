@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import logging
+import re
 import threading
 from collections.abc import Iterator
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from random import Random
 from typing import Any
 
+import psycopg
 import pytest
 from sqlalchemy.exc import DBAPIError
 
@@ -22,11 +25,13 @@ from app_framework.sql.copying import table_feed
 from app_framework.sql.copying.table_query import PostgresQuery
 from app_framework.sql.following import feed as following_feed
 from app_framework.sql.following.checksum import ChecksumQueries
+from app_framework.sql.following.records import CopiedChanges, add_running, read_position
 from app_framework.sql.health import SqlTablesHealth
 from app_framework.testing import ContextRunner, fresh_database
 from tests.examples import sample
 from tests.sql.copying.copied_tables import copying, rows, until
 from tests.sql.following.followed_source import PLAIN, ROWS, Source, await_agreement, feed_of, source as source, started
+from tests.sql.pgbouncer import run_pgbouncer
 from tests.sql.replication import run_server
 
 SHAPES = {
@@ -405,6 +410,59 @@ def test_triggers_never_make_a_write_fail(source: Source, shape: str) -> None:
         source.run(change, writes, f"SET session_replication_role = replica; {writes}; TRUNCATE orders")
 
 
+def write_without_record(source: Source, writer: psycopg.Connection[Any], statements: str) -> None:
+    """Write while the records are locked for longer than the writer waits."""
+    with source.connect() as maintenance:
+        maintenance.execute("BEGIN; REINDEX TABLE app_framework.changes")
+        writer.execute(f"SET lock_timeout = 1; {statements}".encode())
+        maintenance.execute("COMMIT")
+
+
+def await_look(source: Source, context: ApplicationContext, key: int) -> None:
+    source.run(f"INSERT INTO orders VALUES ({key}, 0)")
+    until(lambda: rows(context, f"FROM orders WHERE id = {key}"))
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_a_write_that_the_trigger_cannot_record_arrives(source: Source, full_reads: list[str], tmp_path: Path) -> None:
+    """Also if it is committed after the failure was noticed, while the node is stopped and an older writer goes on."""
+    source.create()
+    application = source.application().properties({"database.path": str(tmp_path / "rows.db")})
+    with source.connect() as older, source.connect() as writer:
+        older.execute("BEGIN; SELECT pg_current_xact_id()")
+        with started(application) as context:
+            write_without_record(source, writer, "INSERT INTO orders VALUES (2, 2)")
+            until(lambda: source.is_copied(context))
+            reads = len(full_reads)
+            write_without_record(source, writer, "BEGIN; INSERT INTO orders VALUES (3, 3)")
+            until(lambda: len(full_reads) > reads)  # while the writer is later than the end of all snapshots
+            await_look(source, context, 1_000)
+        writer.execute("COMMIT")
+        with started(application) as context:
+            until(lambda: source.is_copied(context))
+            older.execute("COMMIT")
+            await_look(source, context, 1_001)
+            reads = len(full_reads)
+            await_look(source, context, 1_002)
+            assert len(full_reads) == reads
+
+
+@pytest.mark.slow
+def test_triggers_that_hide_their_failures_are_used_until_a_start_replaces_them(source: Source) -> None:
+    source.create()
+    ((function,),) = source.run("SELECT pg_get_functiondef('app_framework.record_keys'::regproc)")
+    source.run(re.sub("PERFORM setval.*", "NULL;", function), "DROP SEQUENCE app_framework.missed_changes")
+    with started(source.application().properties({"sql.migrate": "never"})) as context, source.connect() as writer:
+        await_look(source, context, 1_000)
+        until(lambda: "Run `af migrate`" in str(health(context).details.get("warnings")))
+        write_without_record(source, writer, "INSERT INTO orders VALUES (2, 2)")
+        with started(source.application()):
+            until(lambda: source.is_copied(context) and "warnings" not in health(context).details)
+        write_without_record(source, writer, "INSERT INTO orders VALUES (3, 3)")
+        until(lambda: source.is_copied(context))
+
+
 def test_recording_uses_no_transaction_ids_of_its_own(source: Source) -> None:
     """More than 64 subtransactions that write would slow down all snapshots of the server."""
     source.create(SHAPES["partitioned"])
@@ -516,6 +574,47 @@ def test_a_standby_yields_each_change_once(full_reads: list[str], caplog: pytest
             until(lambda: primary.is_copied(context))
     assert len(full_reads) == 1
     assert "old records" not in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_a_position_and_its_rows_come_from_one_connection_of_a_pooler() -> None:
+    """PgBouncer takes its connections in turn, and each could lead to another standby."""
+    with run_server() as first:
+        Source(first.address).create()
+        with run_server(copy_of=first, options=("-R",)) as second, run_pgbouncer(second.address) as address:
+            primary, pooled = Source(first.address), Source(address)
+            with pooled.connect() as one, pooled.connect() as other, one.transaction(), other.transaction():
+                assert len({client.execute("SELECT pg_backend_pid()").fetchone() for client in (one, other)}) == 2
+            with started(pooled.application()) as context, primary.connect() as writer:
+                for key in (2, 3):  # a standby would not see the second `nextval`
+                    write_without_record(primary, writer, f"INSERT INTO orders VALUES ({key}, 0)")
+                    await_look(primary, context, 1_000 + key)
+                    until(lambda: primary.is_copied(context))
+                assert health(context).status == Status.UP
+
+
+@pytest.mark.slow
+def test_a_standby_that_is_behind_does_not_adopt_the_position_of_another_one() -> None:
+    def examine(standby: Source, *earlier: CopiedChanges) -> CopiedChanges:
+        with standby.engine.connect() as connection:
+            return add_running(connection, read_position(connection)[0], earlier)
+
+    with run_server() as first, ExitStack() as servers:
+        primary = Source(first.address)
+        primary.create()
+        ahead, behind = (
+            Source(servers.enter_context(run_server(copy_of=first, options=("-R",))).address) for _ in "ab"
+        )
+        with primary.connect() as slow:
+            slow.execute("BEGIN; INSERT INTO orders VALUES (2, 2)")
+            primary.run("INSERT INTO orders VALUES (3, 3)")
+            until(lambda: behind.run("SELECT id FROM orders WHERE id = 3"))
+            behind.run("SELECT pg_wal_replay_pause()")
+            until(lambda: behind.run("SELECT pg_get_wal_replay_pause_state()") == [("paused",)])
+            slow.execute("COMMIT")
+        until(lambda: ahead.run("SELECT id FROM orders WHERE id = 2"))
+        assert examine(behind, examine(ahead)).snapshot == examine(behind).snapshot
 
 
 @pytest.mark.acceptance
