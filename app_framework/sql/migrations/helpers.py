@@ -119,7 +119,7 @@ def _has_values(drop: Drop) -> bool:
         schema = None  # all tables are in its one file
     if printed_for is not None and not _exists(inspector, replace(drop, schema=schema)):
         return False  # an earlier migration creates it
-    columns = [sa.column(drop.column)] if drop.column else []
+    columns: list[sa.ColumnClause[Any]] = [sa.column(drop.column)] if drop.column else []
     rows = sa.table(drop.table, *columns, schema=schema)
     query = sa.select(1).select_from(rows).where(*(column.is_not(None) for column in rows.c)).limit(1)
     return connection.scalar(query) is not None
