@@ -85,6 +85,12 @@ def test_a_part_that_lacks_the_level_of_the_tenant_is_closed(log_in, of_whole, o
     assert (in_whole is None) == (rows is None)
 
 
+@pytest.mark.parametrize(("own", "rows"), [(OPEN, None), (OWN, [ALP]), ("all", [{}])])
+def test_a_fixed_filter_of_a_part_does_not_stand_in_for_the_missing_one_of_its_whole(own, rows):
+    rules = build(("whole", "customer", {}), ("part", "customer", {"where": own}))
+    assert find_rows(rules, "part", view("customer")) == rows
+
+
 def test_a_part_keeps_the_hidden_names_and_the_columns_of_its_whole():
     rules = build(("whole", "a", {"hide": ["cost"], "columns": ["id"]}), ("part", "a", {"columns": ["card", "id"]}))
     part = rules.part("part", read("a"))
