@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import urlsplit
 
+from app_framework._internal.loopback import is_loopback
 from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework.messaging.errors import DisconnectedError, NatsServerError
 from app_framework.messaging.server_errors import read_server_error
@@ -36,6 +37,7 @@ class NatsConnection:
         tls: the authorities of the servers, and the certificate of the node; None for those of the operating system.
         credentials: the file with the JWT and the key of the user.
         nkey: the file with the seed of the user's key.
+        needs_remote_tls: whether every server on another machine must offer TLS, also one that the others name.
     """
 
     servers: tuple[str, ...]
@@ -44,12 +46,19 @@ class NatsConnection:
     tls: TlsFiles | None = field(default=None, repr=False)
     credentials: Path | None = None
     nkey: Path | None = None
+    needs_remote_tls: bool = field(default=False, repr=False, kw_only=True)
     _is_own: bool = field(default=False, repr=False, compare=False, kw_only=True)  # whether this node runs the server
 
     @property
     def token(self) -> str:
         """The token: the password, if there is no user."""
         return "" if self.user else self.password
+
+    def needs_tls(self, url: str) -> bool:
+        """Return whether the server at an address may be used only with TLS."""
+        if self.tls is not None or url.startswith("tls://"):
+            return True
+        return self.needs_remote_tls and not is_loopback(urlsplit(url).hostname)
 
 
 @dataclass(frozen=True, slots=True)

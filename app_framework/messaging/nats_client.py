@@ -118,10 +118,10 @@ class NatsClient(Client):
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Insist on TLS if the configuration asks for it. nats-py encrypts only if the server demands that."""
         server = self._current_server
-        is_wanted = self._connection.tls is not None or (server is not None and server.uri.scheme == "tls")
+        is_wanted = server is not None and self._connection.needs_tls(server.uri.geturl())
         if initial_connection and is_wanted and not (info.get("tls_required") or self.options["tls_handshake_first"]):
             if not info.get("tls_available"):
-                raise Error(f"{NO_TLS}. Enable it there, or remove tls:// and nats.ssl")
+                raise Error(f"{NO_TLS}. Enable it there")
             info["tls_required"] = True
         await super()._process_info(info, initial_connection)
 

@@ -20,8 +20,7 @@ security:
   access-rules: [{path: /actuator/prometheus, methods: [GET], role: none, groups: [monitoring]}]
 cluster:
   id: store
-  secret: "${CLUSTER_SECRET}"
-  ssl.enabled: true                                   # nodes make their certificates from the secret
+  secret: "${CLUSTER_SECRET}"                         # nodes also encrypt their traffic with it
   node.name: "${POD_NAME}"
   advertise: "${POD_NAME}.store"                      # the host name of a pod alone is unknown to the others
   bootstrap-expect: 3

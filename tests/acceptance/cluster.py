@@ -192,8 +192,12 @@ class Cluster:
 
     def start(self, name: str, *arguments: str, **options: Any) -> ClusterNode:
         """Start a node and do not wait."""
+        return self.add(name, *arguments, **options).start()
+
+    def add(self, name: str, *arguments: str, **options: Any) -> ClusterNode:
+        """Add a node without starting it."""
         node = self.nodes[name] = ClusterNode(self.folder, name, *arguments, **options)
-        return node.start()
+        return node
 
     def trio(self, *arguments: str) -> None:
         """Start three nodes together and wait until one of them may die."""

@@ -114,8 +114,8 @@ def test_a_secret_is_not_for_a_cluster_that_has_none(founder: ClusterNode, tmp_p
         answer = founder.post("/api/cluster/register", {"url": open_one.url})
         assert (answer.status_code, answer.json()["code"]) == (403, "FORBIDDEN")
         assert answer.json()["detail"] == (
-            "node 'open' cannot join: it does not hold this cluster's secret. "
-            "Give it the same cluster.secret as the other nodes"
+            f"node {open_one.url!r} cannot join: the nodes of this cluster encrypt what they send each other, and it "
+            "does not. Give it the same cluster.secret as the other nodes, and cluster.ssl.enabled: true"
         )
         answer = open_one.post("/api/cluster/register", {"url": founder.url})
         assert "node 'node1' cannot join: it has a cluster.secret, and this cluster has none" in answer.json()["detail"]

@@ -8,7 +8,7 @@ import pytest
 
 from app_framework.client import connect
 from app_framework.client.topology import TopologyCache
-from tests.acceptance.cluster import cluster, until
+from tests.acceptance.cluster import cluster
 from tests.acceptance.processes import af
 from tests.certificates import Certificates
 
@@ -40,26 +40,24 @@ def test_two_nodes_with_certificates_are_a_cluster(tmp_path: Path, monkeypatch: 
 
 @pytest.mark.acceptance
 def test_a_running_cluster_encrypts_its_connections_after_a_stop_of_all_nodes(tmp_path: Path) -> None:
-    """A single node with encryption is no member, and says why."""
-    secret, encrypted = "--cluster.secret=a secret of these nodes", "--cluster.ssl.enabled=true"
+    """A single node that differs from the others does not start, and says why."""
+    secret, plain = "--cluster.secret=a secret of these nodes", "--cluster.ssl.enabled=false"
     with cluster(tmp_path) as nodes:
-        first = nodes.start("a", secret).ready()
-        second = nodes.start("b", secret, "--peer", first.url).ready()
+        first = nodes.add("a", secret).start(plain).ready()
+        second = nodes.add("b", secret, "--peer", first.url).start(plain).ready()
         nodes.until_agreed(2, members=2)
         assert first.post("/databases", {"name": "Spade"}).status_code == 201
         second.stop()
-        second.start(encrypted)
-        until(lambda: "it does not encrypt what nodes send each other. Stop all nodes" in second.log(), "b says why")
+        assert second.start().wait() == 1
+        assert "the nodes of this cluster do not" in " ".join(second.log().split())
+        first.stop()
         for node in (first, second):
-            node.stop()
-        for node in (first, second):
-            node.start(encrypted)
+            node.start()
         for node in (first, second):
             node.ready()
         nodes.until_agreed(2, members=2)
         assert second.put("/databases/Spade/docs/a", {"text": "from b"}).status_code == 201
         assert first.get("/databases/Spade/docs/a").json()["text"] == "from b"
         second.stop()
-        second.start()
-        assert second.wait() != 0
+        assert second.start(plain).wait() == 1
         assert "the nodes of this cluster encrypt what they send each other" in second.log()

@@ -76,12 +76,12 @@ with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.ntohs(3)) as cable,
 def test_documents_reach_another_machine(tmp_path: Path, hosts: dict[str, str], is_encrypted: bool) -> None:
     """One is too large for a message, so the other node downloads it. One is on the first node only.
 
-    With `cluster.ssl.enabled`, nobody on the way can read them.
+    Unless `cluster.ssl.enabled` is false, nobody on the way can read them.
     """
     (tmp_path / "application.yml").write_text(f"app: {{name: shop}}{SETTINGS}")
     (tmp_path / "document.json").write_text(json.dumps({"text": "a large secret " * (SIZE // 10)}))
     (first, address), (second, other) = hosts.items()
-    encryption = f"--cluster.ssl.enabled={str(is_encrypted).lower()}"
+    encryption = [] if is_encrypted else ["--cluster.ssl.enabled=false"]
     recording = ["ip", "netns", "exec", first, sys.executable, "-c", RECORDER, str(tmp_path / "cable")]
     processes = [subprocess.Popen(recording, stdout=subprocess.PIPE)]
     try:
@@ -98,7 +98,7 @@ def test_documents_reach_another_machine(tmp_path: Path, hosts: dict[str, str], 
                 str(AF),
                 *started,
                 *peer,
-                encryption,
+                *encryption,
                 "--ready-file",
                 f"{name}.json",
             ]

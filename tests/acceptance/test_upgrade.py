@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import json
+import socket
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -34,6 +36,8 @@ STORES = """
 documents: {databases: {Spade: {replication-factor: 3}}}
 tables: {stock: {copies: 2}}
 """
+WITH_SECRET = CUBES.replace("{id: shop}", "{id: shop, secret: the secret of these nodes}")
+PLAIN = "--cluster.ssl.enabled=false"
 OF_FIRST_RELEASE = CUBES.replace(", required-nodes: [node1, node2, node3]", "")
 TOTAL = 1 + 10 + 100
 FORMER = {"PYTHONPATH": ""}
@@ -151,10 +155,28 @@ def until_refused(node: ClusterNode) -> str:
     return " ".join(node.log().split())
 
 
-def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af: Path) -> None:
-    """With nothing lost, and no wrong total while both versions run."""
+def requires_tls(node: ClusterNode) -> bool:
+    """Whether all ports on which other nodes reach its NATS servers require TLS."""
+    greetings = []
+    for file in node.folder.glob("data/cluster/nats/*/nats.conf"):
+        host, _, port = json.loads(file.read_text())["cluster"]["listen"].rpartition(":")
+        with socket.create_connection((host, int(port)), 10) as connection, connection.makefile("rb") as lines:
+            try:
+                greetings.append(json.loads(lines.readline().removeprefix(b"INFO ")))
+            except TimeoutError:  # it waits for the handshake
+                greetings.append({"tls_required": True})
+    assert greetings
+    return all(greeting.get("tls_required") for greeting in greetings)
+
+
+@pytest.mark.parametrize("has_secret", [False, True])
+def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af: Path, has_secret: bool) -> None:
+    """With nothing lost, and no wrong total while both versions run.
+
+    A plain cluster with a secret refuses a node that encrypts, and takes it back when that is switched off.
+    """
     with cluster(tmp_path) as nodes:
-        start_trio(nodes, former_af, CUBES + STORES)
+        start_trio(nodes, former_af, (WITH_SECRET if has_secret else CUBES) + STORES)
         until(
             lambda: has_all_copies(nodes["node1"]),
             "all copies are complete",
@@ -167,7 +189,10 @@ def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af
             before = clients.totals
             node.stop()
             node.upgrade()
-            until_ready(node.start())
+            if has_secret:
+                assert "cluster.ssl.enabled: false, as in a rolling upgrade" in until_refused(node.start())
+                assert node.wait() == 1
+            until_ready(node.start(PLAIN) if has_secret else node.start())
             nodes.until_tolerates(1)
             until(
                 lambda: has_all_copies(nodes["node1"]),
@@ -192,6 +217,38 @@ def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af
             )  # type: ignore[misc]
         versions = {each["version"] for each in nodes.leader().view()["nodes"]}
         assert versions == {__version__}
+        assert not any(map(requires_tls, nodes.alive))
+
+
+def test_a_plain_cluster_with_a_secret_encrypts_after_a_stop_of_all_nodes(tmp_path: Path, former_af: Path) -> None:
+    """No setting changes. A node that was forgotten is refused until it is upgraded, too."""
+    addresses = ["/databases/Spade/docs/orders/1", "/tables/stock/entries/1"]
+    with cluster(tmp_path) as nodes:
+        start_trio(nodes, former_af, WITH_SECRET + STORES)
+        first, second, third = nodes.alive
+        until(lambda: has_all_copies(first), "all copies are complete", nodes.describe, START_S)
+        for address in addresses:
+            first.put(address, {"value": 1}).raise_for_status()
+        assert not any(map(requires_tls, nodes.alive))
+        for node in nodes.alive:
+            node.stop()
+        for node in (first, second):
+            node.upgrade()
+            node.start()
+        for node in (first, second):
+            until_ready(node)
+        nodes.until_agreed(2, members=3)
+        assert "the nodes of this cluster encrypt what they send each other" in until_refused(third.start())
+        third.upgrade()
+        until_ready(third.start())
+        nodes.until_tolerates(1)
+        until_totals_are_right(nodes)
+        assert all(map(requires_tls, nodes.alive))
+        until(
+            lambda: all(node.get(address).is_success for node in nodes.alive for address in addresses),
+            "everything is on every node",
+            nodes.describe,
+        )
 
 
 @pytest.mark.parametrize("former_af", OLDER, indirect=True)

@@ -29,7 +29,7 @@ AS_STAFF = {"Authorization": f"Bearer {STAFF}"}
 PRODUCTS = {"alp": "Skis", "bay": "Fins"}
 MODEL = """
 app.name: shops
-cluster: {{id: shops, secret: the-secret-of-the-three-nodes-of-the-shops}}
+cluster: {{id: shops, secret: the-secret-of-the-three-nodes-of-the-shops, ssl.enabled: true}}
 database:
   path: orders.duckdb
   tables:

@@ -157,10 +157,6 @@ def test_other_machines_reach_the_downloads_of_a_node(tmp_path: Path, yaml: str,
         ("cluster: {peer: [x]}", "Did you mean: peers"),
         ("cluster: {ssl: {enabled: true}}", "must have a secret for ssl"),
         ("cluster: {secret: a secret of nodes, ssl: {certificate: a.crt}}", "must have both certificate and trust"),
-        (
-            "cluster: {secret: a secret of nodes, ssl: {enabled: true}}\nnats: {servers: [nats.example]}",
-            "this node uses those of nats.servers",
-        ),
     ],
 )
 def test_errors_in_the_section_name_their_place(tmp_path: Path, yaml: str, said: str) -> None:

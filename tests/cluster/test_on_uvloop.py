@@ -9,7 +9,7 @@ from tests.acceptance.cluster import cluster, until
 
 pytestmark = [pytest.mark.processes, pytest.mark.skipif(sys.platform == "win32", reason="it has no uvloop")]
 
-ENCRYPTED = ("--cluster.secret=a secret of these nodes", "--cluster.ssl.enabled=true")
+ENCRYPTED = ("--cluster.secret=a secret of these nodes",)
 
 
 def test_an_encrypted_cluster_outlives_the_stop_of_its_first_node(tmp_path: Path) -> None:

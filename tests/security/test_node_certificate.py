@@ -82,8 +82,8 @@ def test_other_nodes_name_a_certificate_that_has_expired(tmp_path: Path, monkeyp
         async with server:
             url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
             with pytest.raises(UntrustedNodeError) as refused:
-                await HttpPeers(certificate=me).call(url, "hello", {}, timeout_s=5)
+                await HttpPeers(certificate=me).call(url, "join", {}, timeout_s=5)
         return str(refused.value)
 
     assert "its certificate is not trusted (certificate has expired)" in asyncio.run(called(context))
-    assert "it does not encrypt what nodes send each other. Stop all nodes" in asyncio.run(called(None))
+    assert "it does not encrypt what nodes send each other. Give all nodes" in asyncio.run(called(None))

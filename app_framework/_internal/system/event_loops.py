@@ -18,7 +18,7 @@ from typing import Any, NoReturn, TypeVar
 T = TypeVar("T")
 
 SOCKETS_MAX = 512
-_WHEN = "on Windows with PostgreSQL, cluster.ssl or --reload"
+_WHEN = "on Windows with PostgreSQL, cluster.secret or --reload"
 
 has_borrowed_sockets = False
 """Whether the listening sockets of this process belong to another one."""

@@ -88,7 +88,6 @@ class EmbeddedBackend(ClusterBackend):
         self._advertise = advertise or host
         self._start_timeout_s = start_timeout_s
         self._tls = certificate.files if certificate is not None else None
-        self.is_encrypted = certificate is not None
         if certificate is not None:
             certificate.on_renewed(self._use_new_certificate)
         self._servers: ServerSet | None = None

@@ -36,13 +36,11 @@ class ClusterBackend(ABC):
         quorum_place: the place of the metadata once there are voters.
         starts_with_quorum: whether the cluster metadata is there from the founding on.
         manages_servers: whether the nodes run the voting servers themselves.
-        is_encrypted: whether nodes encrypt what they send each other.
     """
 
     quorum_place: StoreKind
     starts_with_quorum: bool = False
     manages_servers: bool = True
-    is_encrypted: bool = False
     _messenger: Messenger | None = None
 
     @property

@@ -13,6 +13,8 @@ from typing import Any
 from app_framework.cluster.errors import (
     NoQuorumError,
     OperationRefusedError,
+    PlainInviteeError,
+    PlainNodeError,
     UnknownNodeError,
     UnreachableNodeError,
     UnstableError,
@@ -140,6 +142,8 @@ class ClusterOperations:
         await self._check_majority(0.3 * timeout_s)
         try:
             response = await self._peers.call(url, "invite", invitation, timeout_s=0.5 * timeout_s)
+        except PlainNodeError as error:
+            raise PlainInviteeError(url) from error
         except UnreachableNodeError:
             await self._check_majority(0.3 * timeout_s)  # the node may be healthy and wait for the same majority
             raise

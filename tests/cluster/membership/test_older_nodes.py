@@ -56,7 +56,7 @@ class EarlierAgent(ClusterAgent):
         answer = await super().peer_call(door, body, near=near)
         return {name: value for name, value in answer.items() if name != "version"}
 
-    async def _check_release_at(self, url: str) -> None:
+    async def _check_peer(self, url: str) -> None:
         pass
 
     async def _begin_session(self, *arguments: Any) -> None:
