@@ -1,8 +1,8 @@
 """The bus over NATS: uses nats-py with settings and workarounds that tests showed to be necessary.
 
 The connection lasts until it is closed: it reconnects without a limit, and where nats-py gives up, a new client with
-all subscriptions replaces the old one. Messages are delivered at most once. When `publish` returns, they may not have
-arrived.
+all subscriptions replaces the old one. It leaves a server that announces its end, without an interruption. Messages are
+delivered at most once. When `publish` returns, they may not have arrived.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -25,6 +26,7 @@ from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.connection import NO_TLS, NatsConnection
 from app_framework.messaging.denials import Denial, Denials
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError
+from app_framework.messaging.nats_handover import OVERLAP_S, Overlap, pass_marker
 from app_framework.messaging.server_errors import ServerErrors
 from app_framework.messaging.subject import check_header_name
 
@@ -59,6 +61,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._connection = connection
         self._client: NatsClient | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self._endings: set[asyncio.Task[None]] = set()  # of subscriptions that still handle their last messages
         self._flushes: dict[asyncio.Task[None], NatsClient] = {}
         self._last_error = ""
         self._denials = Denials()
@@ -66,6 +69,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         self._revive_delays = backoff(RECONNECT_WAIT_S, REVIVE_WAIT_S_MAX)
         self._revived_s = 0.0
         self._retrying: asyncio.Task[None] | None = None
+        self._switch: asyncio.Event | None = None  # while messages wait for a change of servers; set at its end
 
     @classmethod
     async def connect(cls, connection: NatsConnection, *, name: str, timeout_s: float = CONNECT_TIMEOUT_S) -> NatsBus:
@@ -129,6 +133,8 @@ class NatsBus(BaseBus["NatsSubscription"]):
         good if a message is too large. Therefore the whole size is checked here.
         """
         self._check_message(subject, data, reply, headers)
+        while self._switch is not None:
+            await self._switch.wait()
         if (client := self._client) is None:
             raise DisconnectedError(self.name, self._last_error)
         for header in headers:
@@ -164,8 +170,12 @@ class NatsBus(BaseBus["NatsSubscription"]):
 
     async def flush(self, timeout_s: float = 5.0) -> None:
         """Wait until the server has received everything that was sent."""
-        client = self._client
-        if client is None or not self.connected:
+        while self._switch is not None:
+            await self._switch.wait()
+        await self._flush(self._client, timeout_s)
+
+    async def _flush(self, client: NatsClient | None, timeout_s: float) -> None:
+        if client is None or self._closed or not client.is_connected:
             raise DisconnectedError(self.name, "it is closed" if self._closed else self._last_error)
         task = asyncio.get_running_loop().create_task(client.flush(3600))
         self._flushes[task] = client  # nats-py would go on waiting after the connection is lost
@@ -176,7 +186,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
             task.cancel()
         if not done:
             raise DeadlineExceededError("flush", timeout_s)
-        if task.cancelled() or task.exception() is not None or not self.connected:
+        if task.cancelled() or task.exception() is not None or self._closed or not client.is_connected:
             raise DisconnectedError(self.name, client.fatal_error or "it was lost while it waited for the server")
 
     async def move(self, connection: NatsConnection, *, timeout_s: float = CONNECT_TIMEOUT_S) -> None:
@@ -226,12 +236,14 @@ class NatsBus(BaseBus["NatsSubscription"]):
         servers = ", ".join(self._connection.servers)
         return f"<NatsBus {self.name!r} {state} to {servers}, {len(self._subscriptions)} subscriptions>"
 
-    async def _connect(self, connection: NatsConnection, timeout_s: float) -> NatsClient:
+    async def _connect(
+        self, connection: NatsConnection, timeout_s: float, predecessor: NatsClient | None = None
+    ) -> NatsClient:
         """Return a connected client. nats-py would try without a limit, so this stops at the timeout or a refusal."""
         await import_in_thread("app_framework.messaging.nats_client")
         from app_framework.messaging.nats_client import NatsClient
 
-        client = NatsClient(connection, self._record_server_error)
+        client = NatsClient(connection, self._record_server_error, predecessor)
         refused: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
         async def on_error(error: Exception) -> None:
@@ -287,6 +299,7 @@ class NatsBus(BaseBus["NatsSubscription"]):
         async def on_lame_duck() -> None:
             if self._client is client:
                 self._emit("lame-duck")
+                self._spawn(self._leave_server(client))
 
         async def on_closed() -> None:
             client.end()
@@ -339,6 +352,56 @@ class NatsBus(BaseBus["NatsSubscription"]):
             self._last_error = ""
             await self._resubscribe(client)
             self._emit("reconnected")
+
+    async def _leave_server(self, old: NatsClient) -> None:
+        """Go on with another server as soon as one responds. Without one, the connection lasts as long as it can."""
+        delays = backoff(RECONNECT_WAIT_S, REVIVE_WAIT_S_MAX)
+        while self._client is old and old.is_lame_duck:
+            try:
+                # The old server accepts no connections any more, but its address may be that of a load balancer.
+                new = await self._connect(self._connection, CONNECT_TIMEOUT_S, old)
+            except DisconnectedError as error:
+                logger.warning(
+                    "the NATS server of %s will stop, and no other one responds: %s", self.name, error.reason
+                )
+                await asyncio.sleep(next(delays))
+                continue
+            if self._client is old and old.is_lame_duck and old.is_connected:
+                await self._hand_over(old, new)
+            else:
+                await _close(new)
+
+    async def _hand_over(self, old: NatsClient, new: NatsClient) -> None:
+        """Replace a working connection, so that no message is lost, repeated or overtaken."""
+        subscriptions = {subscription: subscription.begin_overlap() for subscription in self._subscriptions}
+        endings = set(self._endings)
+        self._client = new
+        self._last_error = ""
+        switch = self._switch = asyncio.Event()
+        try:
+            with suppress(*self.connection_errors):
+                for subscription, previous in subscriptions.items():
+                    if self._client is new:
+                        await subscription.attach(new, previous.next_overlap)
+                await pass_marker(old, new, self.new_inbox())
+            self._end_switch(switch)
+            address = new.connected_url.netloc if new.connected_url else "another one"
+            logger.info("connection %s has left a NATS server that will stop, and uses %s", self.name, address)
+            if new.is_lame_duck:  # its announcement may have come before it was the bus's client
+                self._spawn(self._leave_server(new))
+            await asyncio.gather(
+                *(subscription.end_overlap(previous) for subscription, previous in subscriptions.items())
+            )
+            if endings:
+                await asyncio.wait(endings)
+        finally:
+            self._end_switch(switch)
+            await _close(old)
+
+    def _end_switch(self, switch: asyncio.Event) -> None:
+        switch.set()
+        if self._switch is switch:
+            self._switch = None
 
     async def _resubscribe(self, client: NatsClient) -> None:
         with suppress(*self.connection_errors):
@@ -409,24 +472,49 @@ class NatsSubscription:
         self._bus = bus
         self._handler = handler
         self._pending_max = pending_max
-        self._attached: tuple[NatsClient, NatsPySubscription] | None = None
+        self._attached: _Attachment | None = None
         self._handling: asyncio.Task[object] | None = None
         self._ended = False
 
-    async def attach(self, client: NatsClient) -> None:
-        """Subscribe on a client, for the first time or after a new connection."""
-        for _ in range(self._attached[1].pending_msgs if self._attached else 0):  # they end with the old client
-            self._bus._emit("slow-consumer", self.subject)
-        subscription = await client.subscribe(
+    async def attach(self, client: NatsClient, overlap: Overlap | None = None) -> None:
+        """Subscribe on a client, for the first time or after a new connection, or beside the previous one."""
+        if self._attached is not None and overlap is None:
+            for _ in range(self._attached.subscription.pending_msgs):  # they end with the old client
+                self._bus._emit("slow-consumer", self.subject)
+        attachment = _Attachment(client, overlap)
+        attachment.subscription = await client.subscribe(
             self.subject,
             queue=self.queue,
-            cb=partial(self._receive, client),
+            cb=partial(self._receive, attachment),
             pending_msgs_limit=self._pending_max,
             pending_bytes_limit=PENDING_BYTES_MAX,
         )
-        self._attached = client, subscription
-        if self._ended:  # while it was subscribing
+        self._attached = attachment
+        if overlap is not None and self._ended:
+            self._bus._spawn(self._end())  # it waits for the end of the overlap, which the caller brings about
+        elif self._ended:  # while it was subscribing
             await self._end()
+
+    def begin_overlap(self) -> _Attachment:
+        """Go on handling the messages of the present connection although another one replaces it, and return it."""
+        previous = self._attached
+        assert previous is not None, "the bus has only attached subscriptions"
+        previous.next_overlap = Overlap(previous.subscription.pending_msgs, has_copies=not self.queue)
+        return previous
+
+    async def end_overlap(self, previous: _Attachment) -> None:
+        """End the subscription on the previous connection, when all servers know that on the new one."""
+        overlap = previous.next_overlap
+        following = self._attached
+        assert overlap is not None
+        assert following is not None
+        try:
+            await asyncio.sleep(OVERLAP_S)
+            await self._detach(previous)
+        finally:
+            overlap.end()
+        await asyncio.sleep(OVERLAP_S)
+        overlap.last_copy = following.subscription.delivered
 
     async def unsubscribe(self) -> None:
         """End the subscription, and return when the waiting messages have been handled.
@@ -438,6 +526,8 @@ class NatsSubscription:
         self._ended = True
         self._bus._subscriptions.discard(self)
         end = self._bus._spawn(self._end())
+        self._bus._endings.add(end)
+        end.add_done_callback(self._bus._endings.discard)
         if asyncio.current_task() is not self._handling:
             await asyncio.shield(end)
 
@@ -446,22 +536,36 @@ class NatsSubscription:
         return f"<NatsSubscription {self._bus.name!r} to {self.subject!r}{queue}>"
 
     async def _end(self) -> None:
-        """End the subscription on the server, and handle the messages that arrive until the server has confirmed it."""
-        if self._attached is None or self._attached[0].is_closed:
-            return
-        client, subscription = self._attached
-        with suppress(*self._bus.connection_errors, DisconnectedError, DeadlineExceededError):
-            await client.give_up(subscription)
-            await self._bus.flush(LAST_FLUSH_S)
-        await client.forget(subscription)
+        if self._attached is not None:
+            await self._detach(self._attached)
 
-    async def _receive(self, client: NatsClient, message: Msg) -> None:
+    async def _detach(self, attachment: _Attachment) -> None:
+        """End the subscription on a server, and handle the messages that arrive until the server has confirmed it."""
+        client = attachment.client
+        if not client.is_closed:
+            with suppress(*self._bus.connection_errors, DisconnectedError, DeadlineExceededError):
+                await client.give_up(attachment.subscription)
+                await self._bus._flush(client, LAST_FLUSH_S)
+                if attachment.next_overlap is not None:  # nats-py writes the first ping ahead of buffered commands
+                    await self._bus._flush(client, LAST_FLUSH_S)
+            await client.forget(attachment.subscription)
+        if attachment.overlap is not None:
+            await attachment.overlap.ended.wait()
+
+    async def _receive(self, attachment: _Attachment, message: Msg) -> None:
         """Call the handler. A cancellation of the handler must not reach nats-py, which would end the subscription.
 
-        Messages from a previous connection are dropped, because the new connection may deliver them too.
+        Messages from a replaced connection are dropped, because the new connection may deliver them too.
         """
-        if client is not self._bus.client:
+        if attachment.next_overlap is not None:
+            attachment.next_overlap.record(message)
+        elif attachment.client is not self._bus.client and not self._ended:
             return
+        if attachment.overlap is not None:
+            if attachment.overlap.is_over:
+                attachment.overlap = None
+            elif await attachment.overlap.is_copy(message):
+                return
         self._handling = asyncio.current_task()
         headers: Mapping[str, str] = message.headers or NO_HEADERS
         if "Status" in headers:  # nats-py uses members of an enumeration as names here
@@ -472,6 +576,16 @@ class NatsSubscription:
             )
         finally:
             self._handling = None
+
+
+@dataclass(eq=False, slots=True)
+class _Attachment:
+    """A subscription on one connection."""
+
+    client: NatsClient
+    overlap: Overlap | None  # with the previous connection
+    next_overlap: Overlap | None = None  # with the connection that replaces this one
+    subscription: NatsPySubscription = field(init=False)
 
 
 async def _give_up(client: NatsClient, attempt: asyncio.Task[None]) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, cast
 
 from nats.aio.client import Client, Srv
@@ -27,10 +28,16 @@ class NatsClient(Client):
     Args:
         connection: the addresses and credentials.
         on_server_error: called with the text of every `-ERR`. nats-py would report only a few of them.
+        predecessor: a client whose servers have named further ones, which this one tries as well.
     """
 
-    def __init__(self, connection: NatsConnection, on_server_error: Callable[[str], None]) -> None:
+    def __init__(
+        self, connection: NatsConnection, on_server_error: Callable[[str], None], predecessor: NatsClient | None = None
+    ) -> None:
         super().__init__()
+        self.is_lame_duck = False  # whether the server of the present connection has announced its end
+        known = predecessor._server_pool if predecessor is not None else []
+        self._discovered = [replace(server) for server in known if server.discovered]
         self.fatal_error = ""  # the error with which the server has ended the latest connection
         self._on_server_error = on_server_error
         self._connection = connection
@@ -80,6 +87,10 @@ class NatsClient(Client):
             if subscription.subject == subject and not subscription._closed:
                 await self._send_subscribe(subscription)
 
+    def _setup_server_pool(self, connect_url: list[str]) -> None:
+        super()._setup_server_pool(connect_url)
+        self._server_pool += self._discovered
+
     async def _connect_to_server(self, s: Srv) -> None:
         """Connect like nats-py, but close the previous connection first."""
         for subscription in tuple(self._subs.values()):
@@ -87,6 +98,7 @@ class NatsClient(Client):
                 self._remove_sub(subscription._id)
         self._hang_up()
         self.fatal_error = ""
+        self.is_lame_duck = False
         if not self._ended:
             if isinstance(self._transport, TcpTransport):
                 self._transport = None  # nats-py would close it again, and wait for an end that asyncio may not report
@@ -123,6 +135,8 @@ class NatsClient(Client):
             if not info.get("tls_available"):
                 raise Error(f"{NO_TLS}. Enable it there")
             info["tls_required"] = True
+        if info.get("ldm"):
+            self.is_lame_duck = True
         await super()._process_info(info, initial_connection)
 
     async def _process_err(self, err_msg: str) -> None:
