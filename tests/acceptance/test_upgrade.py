@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import socket
+import ssl
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -155,18 +156,17 @@ def until_refused(node: ClusterNode) -> str:
     return " ".join(node.log().split())
 
 
-def requires_tls(node: ClusterNode) -> bool:
-    """Whether all ports on which other nodes reach its NATS servers require TLS."""
-    greetings = []
-    for file in node.folder.glob("data/cluster/nats/*/nats.conf"):
+def speaks_tls(node: ClusterNode) -> bool:
+    """Whether its NATS servers begin with TLS on the ports for other nodes. Without it, they greet in plain."""
+    files = [*node.folder.glob("data/cluster/nats/*/nats.conf")]
+    assert files
+    for file in files:
         host, _, port = json.loads(file.read_text())["cluster"]["listen"].rpartition(":")
-        with socket.create_connection((host, int(port)), 10) as connection, connection.makefile("rb") as lines:
-            try:
-                greetings.append(json.loads(lines.readline().removeprefix(b"INFO ")))
-            except TimeoutError:  # it waits for the handshake
-                greetings.append({"tls_required": True})
-    assert greetings
-    return all(greeting.get("tls_required") for greeting in greetings)
+        with socket.create_connection((host, int(port)), 30) as connection, pytest.raises(ssl.SSLError) as refusal:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(connection, server_hostname=host)
+        if not isinstance(refusal.value, ssl.SSLCertVerificationError):  # this client trusts no authority
+            return False
+    return True
 
 
 @pytest.mark.parametrize("has_secret", [False, True])
@@ -217,7 +217,7 @@ def test_the_work_goes_on_while_the_nodes_are_upgraded(tmp_path: Path, former_af
             )  # type: ignore[misc]
         versions = {each["version"] for each in nodes.leader().view()["nodes"]}
         assert versions == {__version__}
-        assert not any(map(requires_tls, nodes.alive))
+        assert not any(map(speaks_tls, nodes.alive))
 
 
 def test_a_plain_cluster_with_a_secret_encrypts_after_a_stop_of_all_nodes(tmp_path: Path, former_af: Path) -> None:
@@ -229,7 +229,7 @@ def test_a_plain_cluster_with_a_secret_encrypts_after_a_stop_of_all_nodes(tmp_pa
         until(lambda: has_all_copies(first), "all copies are complete", nodes.describe, START_S)
         for address in addresses:
             first.put(address, {"value": 1}).raise_for_status()
-        assert not any(map(requires_tls, nodes.alive))
+        assert not any(map(speaks_tls, nodes.alive))
         for node in nodes.alive:
             node.stop()
         for node in (first, second):
@@ -243,7 +243,7 @@ def test_a_plain_cluster_with_a_secret_encrypts_after_a_stop_of_all_nodes(tmp_pa
         until_ready(third.start())
         nodes.until_tolerates(1)
         until_totals_are_right(nodes)
-        assert all(map(requires_tls, nodes.alive))
+        assert all(map(speaks_tls, nodes.alive))
         until(
             lambda: all(node.get(address).is_success for node in nodes.alive for address in addresses),
             "everything is on every node",

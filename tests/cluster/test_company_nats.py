@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import json
+import signal
+import sys
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 import httpx
@@ -155,3 +159,46 @@ def test_a_leaf_node_of_another_domain_is_refused_with_the_cause(tmp_path: Path)
     ):
         failure = make_node(tmp_path, server, servers=[f"nats://127.0.0.1:{port}"]).fails()
         assert "JetStream is in another domain" in failure.action
+
+
+@pytest.mark.acceptance
+@pytest.mark.skipif(sys.platform == "win32", reason="there, only a service can become a lame duck")
+def test_no_request_fails_while_the_server_of_all_nodes_ends_as_a_lame_duck(tmp_path: Path) -> None:
+    """The nodes have only its address, and learn those of the other two from it."""
+    ports = [free_port() for _ in range(3)]
+    routes = [f"127.0.0.1:{free_port()}" for _ in ports]
+    with ExitStack() as running:
+        servers = []
+        for port, route in zip(ports, routes, strict=True):
+            (tmp_path / f"{port}.conf").write_text(f"""
+                server_name: s{port}
+                listen: "127.0.0.1:{port}"
+                lame_duck_grace_period: "5s"
+                jetstream {{ store_dir: {json.dumps(str(tmp_path / str(port)))} }}
+                cluster {{ name: company, listen: "{route}", routes: {json.dumps([f"nats://{to}" for to in routes])} }}
+                """)
+            ready = b"metadata leader" if port == ports[-1] else b"Server is ready"
+            servers.append(running.enter_context(run_server(tmp_path / f"{port}.conf", ready)))
+        nodes = running.enter_context(cluster(tmp_path))
+        settings = (f"--nats.servers=nats://127.0.0.1:{ports[0]}", "--cluster.secret=a secret of these nodes")
+        a = nodes.start("a", *settings).ready()
+        b = nodes.start("b", *settings, "--peer", a.url).ready()
+        nodes.until_agreed(2)
+        wait_for_success(lambda: a.post("/tables", {"name": "carts", "copies": 2}))
+        until(lambda: b.get("/tables/carts/partitions", timeout=30).json().get("state") == "stable", "carts has copies")
+
+        servers[0].send_signal(signal.SIGUSR2)
+        keys = itertools.count()
+
+        def write_and_check_server() -> bool:
+            address = f"/tables/carts/entries/{next(keys)}"
+            a.put(address, {"value": 1}).raise_for_status()
+            b.get(address).raise_for_status()
+            return servers[0].poll() is not None
+
+        until(write_and_check_server, "the server has ended")
+        write_and_check_server()
+        wait_for_success(lambda: b.post("/tables", {"name": "later"}))
+        for node in (a, b):
+            assert node.log().count("has left a NATS server that will stop") == 2  # the messenger and the cluster
+            assert "the connection to NATS has ended" not in node.log()
