@@ -116,6 +116,7 @@ def record_queries(
 
     auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, SecurityAutoConfiguration]
     runner = ContextRunner(auto=auto).directory(ROOT / "sample_app").profiles("clickhouse")
+    runner = runner.properties({"database.path": ":memory:"})  # other processes use the same folder
     with patch.object(engine, "run", record), runner.override(CellEngine, engine).run() as context:
         ask_cube(context, question)  # also compares the keys
         yield context, sent

@@ -35,12 +35,17 @@ BARE_NODE = python("-m", "benchmarks.subjects.bare_node", "{port}", str(DATA))
 @contextlib.contextmanager
 def node_start() -> Iterator[Sequence[Case]]:
     """Time the whole process until its first response with data. An untimed start lets Python compile the modules."""
-    start_ms(SAMPLE, FLIGHTS), start_ms(BARE_NODE, FLIGHTS_BY_HAND)
+
+    def start_first_ms() -> float:
+        with TemporaryDirectory(prefix="benchmark-start-") as folder:  # a later start would find its tables loaded
+            return start_ms([*SAMPLE, f"--app.data-dir={folder}"], FLIGHTS)
+
+    start_first_ms(), start_ms(BARE_NODE, FLIGHTS_BY_HAND)
     yield [
         Case(
             "start",
             "Start of the sample application",
-            lambda: start_ms(SAMPLE, FLIGHTS),
+            start_first_ms,
             {"FastAPI + uvicorn + DuckDB, same Parquet files": lambda: start_ms(BARE_NODE, FLIGHTS_BY_HAND)},
         )
     ]
@@ -52,7 +57,7 @@ def small_application() -> Iterator[tuple[Sequence[str], Sequence[str]]]:
     with TemporaryDirectory(prefix="benchmark-small-") as folder:
         Path(folder, "sales.csv").write_text(SMALL_FILE)
         Path(folder, "application.yml").write_text(SMALL_APPLICATION)
-        settings = ("--server.port={port}", f"--app.data-dir={folder}/data")
+        settings = ("--server.port={port}", f"--app.data-dir={folder}/data-{{port}}")  # always a first start
         node = af("run", "--config", f"{folder}/application.yml", *settings)
         yield node, python("-m", "benchmarks.subjects.bare_node", "{port}", folder)
 

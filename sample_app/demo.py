@@ -88,9 +88,8 @@ class DemoNode:
         """The command that starts the node, also after its death. It needs the environment variable AIRPORT."""
         peer = () if self.peer is None else ("--peer", f"127.0.0.1:{self.peer.port}")
         named = ("--name", self.name, "--port", str(self.port), "--data-dir", str(self.folder))
-        stored = f"--database.path={self.folder / 'flights.duckdb'}"  # so that reported flights survive a kill
         views = f"--studio.views-file={self.folder.parent / VIEWS.name}"
-        options = (*named, *peer, stored, views, *self.arguments)
+        options = (*named, *peer, views, *self.arguments)
         return ("af", "node", "start", TARGET, "--profile", "three-nodes", *options)
 
     def start(self) -> None:

@@ -138,13 +138,15 @@ class Recovery(PendingRestore):
         return replace(self._installation, is_restoring=True).to_bytes()
 
     @override
-    async def restore_database(self, path: str | Path) -> str | Path:
+    async def restore_database(self, path: str | Path, make_way: Callable[[], None]) -> str | Path:
         if path == ":memory:":
             if NODES not in self._files or not self._files[NODES].facts.get("tables"):
                 self._files.pop(NODES, None)
                 return path
-            _logger.warning("without database.path, the restored analytic database lasts only until the node stops")
+            _logger.warning("the tables are in memory, so the restored ones last only until the node stops")
             path = Path(self._temporary.enter_context(tempfile.TemporaryDirectory()), "restored.duckdb")
+        elif NODES in self._files and not self._has_begun(self._files[NODES]):
+            await asyncio.to_thread(make_way)
         await self.restore_file(NODES, Path(path))
         return path
 

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from app_framework._internal.files.damage import describe_corruption, find_loss
+from app_framework._internal.files.damage import describe_corruption, find_loss, quarantine
 from app_framework._internal.files.inventory import Inventory, create_file_id
 from app_framework._internal.system.terminal import quote_argument
 from app_framework.backup.source import UPGRADED
 from app_framework.database.core import DatabaseCore
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import DamagedDatabaseError, DiskFullError, EngineLostError
+from app_framework.database.location import ROLE
 
-ROLE = "database"
+_logger = logging.getLogger("app_framework.database.database")
 
 
 def open_listed(
@@ -55,6 +57,23 @@ def open_listed(
         database.close()
         raise
     return database
+
+
+def quarantine_derived(path: Path, inventory: Inventory) -> None:
+    """Move a database file away if the inventory says that sources have all its rows.
+
+    Raises:
+        DatabaseLockedError: a node has the file open.
+    """
+    from app_framework.database.engine.duckdb import keep_writers_out
+
+    known = inventory.find(ROLE, path)
+    if known is None or not known.is_derived or not path.exists():
+        return
+    with keep_writers_out(path):  # Windows cannot move the file inside this block
+        pass
+    inventory.forget(ROLE)  # first, so that the entry never describes the file that takes this place
+    _logger.info("%s has no written values, and is moved to %s", path, quarantine(path, path.parent))
 
 
 def _record_origin(core: DatabaseCore, path: Path, inventory: Inventory) -> None:

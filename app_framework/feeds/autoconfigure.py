@@ -245,7 +245,7 @@ def _warn_of_missing_columns(feed: SubjectFeed, types: Sequence[str]) -> None:
 def _warn_of_events_in_memory(feeds: Mapping[str, FeedProperties], environment: Environment) -> None:
     for name, feed in feeds.items():
         if _list_event_types(feed, environment) and environment.bind(DatabaseProperties).path == ":memory:":
-            _logger.warning("feed %s gets durable events, but a restart empties its table. Set database.path", name)
+            _logger.warning("feed %s gets durable events, but a restart empties its table. Keep tables in a file", name)
 
 
 def _report_missing_messenger(feeds: Mapping[str, FeedProperties]) -> list[ModelProblem]:

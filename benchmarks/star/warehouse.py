@@ -97,6 +97,7 @@ def open_warehouse(rows: int, cubes: Mapping[str, object], *, is_sorted: bool) -
         # JSON has no anchors, which YAML would write for what the cubes share.
         Path(folder, "application.yml").write_text(yaml.safe_dump(json.loads(json.dumps(model)), sort_keys=False))
         command = af("run", f"--config={folder}", "--server.port={port}", f"--app.data-dir={folder}/.app")
+        command = [*command, "--database.path=:memory:"]  # as the raw engine
         with served(command, READY) as node, KeepAlive(node.port) as connection:
             wait_until_idle(node.pid, calm_s=CALM_AFTER_START_S)
             yield Warehouse(node.pid, connection, raw)

@@ -16,6 +16,7 @@ from tests.engines.spark_server import find_client
 if __name__ == "__main__":
     auto = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, WebAutoConfiguration]
     runner = ContextRunner(auto).directory(Path(__file__).parents[2] / "sample_app").profiles("clickhouse")
+    runner = runner.properties({"database.path": ":memory:"})  # other processes use the same folder
     find_client()
     with runner.properties(
         {"server.port": sys.argv[1], **dict(argument.split("=", 1) for argument in sys.argv[2:])}

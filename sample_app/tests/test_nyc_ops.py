@@ -25,10 +25,7 @@ def pager():
 
 @pytest.fixture
 def nodes(distribution: DistributionTestHelper, pager):
-    stored = {"database.path": "flights.duckdb"}  # each simulated node has a disk of its own
-    return distribution.cluster(
-        app, list(NODES), profiles=["three-nodes"], environ=NODES, properties=stored, overrides={Pager: pager}
-    )
+    return distribution.cluster(app, list(NODES), profiles=["three-nodes"], environ=NODES, overrides={Pager: pager})
 
 
 def count_new_flights(client, cube):

@@ -292,7 +292,8 @@ def test_two_nodes_in_one_process_share_nothing(tmp_path: Path) -> None:
 
     async def story() -> None:
         properties = {"server.port": 0, **EXPOSED}
-        one = Application(name="one").context(environ={}, properties=properties, directory=SAMPLE)
+        elsewhere = {**properties, "app.data-dir": str(tmp_path / "one")}
+        one = Application(name="one").context(environ={}, properties=elsewhere, directory=SAMPLE)
         two = Application(name="two").context(environ={}, properties=properties, directory=tmp_path)
         async with one, two, httpx.AsyncClient() as client:
             cubes = [(await client.get(f"{each.addresses['http']}/cubes")).json() for each in (one, two)]

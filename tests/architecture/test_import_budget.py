@@ -106,14 +106,15 @@ def test_every_module_of_the_budget_of_a_start_is_there() -> None:
 
 
 START = """
-import asyncio, sys
+import asyncio, sys, tempfile
 from sample_app.main import app
 
-async def start():
-    async with app.context(properties={"server.port": 0}):
+async def start(folder):
+    async with app.context(properties={"server.port": 0, "app.data-dir": folder}):
         print(*sys.modules)
 
-asyncio.run(start())
+with tempfile.TemporaryDirectory() as folder:
+    asyncio.run(start(folder))
 """
 
 

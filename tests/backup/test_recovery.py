@@ -20,8 +20,10 @@ from app_framework.backup import BackupRepository, open_storage
 from app_framework.backup.node import NodeBackups
 from app_framework.boot import Started, component, on_event
 from app_framework.cli.program import program
+from app_framework.database import Database, Insert
+from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.testing import DistributionTestHelper
+from app_framework.testing import ContextRunner, DistributionTestHelper
 from tests.acceptance.trouble import free_port
 from tests.backup.scenarios import SHOP, back_up, configure, node, run
 from tests.documents.http.document_nodes import until
@@ -77,6 +79,22 @@ def test_a_node_recovers_once_and_can_be_lost_again(backups: Path, tmp_path: Pat
         assert read(http) == [4, None, 4, 7]
     with node(tmp_path / "third", backups, **{"database.path": ":memory:"}) as http:
         assert read(http) == [4, None, 4, 7]
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+@pytest.mark.parametrize("way", ["start", "command"])
+def test_the_file_of_an_earlier_start_makes_way_unless_it_was_written(backups, tmp_path, way, is_written) -> None:
+    own = {"app.data-dir": str(tmp_path / "new")}
+    earlier = ContextRunner([DatabaseAutoConfiguration]).properties(own | {"database.tables": SHOP["database.tables"]})
+    command = ["restore", str(backups), "--node", "shop", "--into", str(tmp_path / "new" / "tables.duckdb")]
+    with earlier.run() as context:
+        if is_written:
+            context[Database].commit([Insert("sales", [{"amount": 50}])])
+        assert CliRunner().invoke(program, command).exit_code == 1
+    if way == "command":
+        assert CliRunner().invoke(program, command).exit_code == is_written
+    with node(tmp_path / "new", backups if way == "start" else None, **{"database.path": None}) as http:
+        assert read(http)[-1] == (50 if is_written else 3)
 
 
 def test_the_backups_of_a_new_machine_hide_nothing(backups: Path, tmp_path: Path) -> None:

@@ -74,12 +74,26 @@ def test_it_shows_each_effect(folder, stored, configure, check):
     columns = {"id": "int", "zip": "text", "net": {"type": "text", "renamed-from": "amount"}}
     configure(budget={"key": "id", "columns": columns, "renamed-from": "plan"}, sales=SALES, notes=PLAN)
     code, output = check()
+    assert (code, "sales refuse it would drop 1 written row" in output) == (1, True), output
+    code, output = check("--database.discard=sales")
     assert code == 0, output
     assert (
         "budget keep 1 row budget rename from 'plan' budget rename column 'amount' to 'net'"
         " budget convert changed 'net' from integer to varchar"
-        " sales reload 2 rows from its source sales lose the reload drops 1 written row notes create an empty table"
+        " sales reload 2 rows from its source sales lose 1 written row of table 'sales', as database.discard says"
+        " notes create an empty table"
     ) in output
+
+
+def test_it_works_beside_a_running_node_until_something_is_written(folder, configure, run_node, af):
+    (folder / "sales.csv").write_text("id\n1\n")
+    configure(database={"path": None}, sales=SALES)
+    with run_node() as database:
+        result = af("config", "check", "--data")
+        assert (result.exit_code, "shows a first start" in " ".join(result.output.split())) == (0, True), result.output
+        database.commit([Insert("sales", [{"id": 2}])])
+        assert "is in use by" in " ".join(af("config", "check", "--data").output.split())
+        assert af("config", "check").exit_code == 0
 
 
 def test_it_fails_with_the_refusal_of_the_start(stored, configure, check):
@@ -224,7 +238,7 @@ def test_a_column_that_assigns_rows_to_nodes_keeps_its_kind_of_type(folder, conf
     (folder / "sales.csv").write_text("id,n\n" + "".join(f"{key},1\n" for key in range(20)))
     placement = {"sales": {"nodes": ["shop", "other"], "copies": 1}}
     more = {"distribution": {"placement": placement}}
-    sales = {"source": {"csv": "sales.csv"}, "key": "id"}
+    sales = {"source": {"csv": "sales.csv", "reload": "never"}, "key": "id"}
     configure("n", more, sales=sales)
     with runner.run():
         pass

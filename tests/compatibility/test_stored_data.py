@@ -44,6 +44,9 @@ WITH_HOLDS = list_releases("0.11.0")
 WITHOUT_VIEWS = WITH_HOLDS + WITH_TOKENS
 """The releases whose opened files have corrections, but no saved views."""
 
+OUTDATED_FILES = {"0.6.0": ("frozen", "visits"), "0.7.0": ("frozen", "visits"), "0.8.0": ("frozen",)}
+"""The files with other rows than their tables, which the release did not load again by default."""
+
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
     "--app.lifecycle.start-timeout=5m",
@@ -112,6 +115,15 @@ def test_a_column_returns_to_the_type_from_which_it_was_widened(release: Path, t
 
 @pytest.mark.processes
 @pytest.mark.parametrize("release", WITH_RENAMES, indirect=True, ids=lambda path: path.name)
+def test_rows_that_a_release_kept_beside_a_changed_file_are_not_replaced(release: Path, tmp_path: Path) -> None:
+    folder = unpacked(release / "one.tar.xz", tmp_path)
+    edit_configuration(folder, {"frozen.csv, reload: never": "frozen.csv"})
+    done = run_af(folder, "run")
+    assert (done.returncode, "`reload: never`" in " ".join(done.stderr.split())) == (1, True), done.stderr
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("release", WITH_RENAMES, indirect=True, ids=lambda path: path.name)
 def test_renamed_tables_keep_their_rows_and_can_get_their_names_back(release: Path, tmp_path: Path) -> None:
     """The last start of the release has died after a rename, so the first start here has to undo that."""
     folder = unpacked(release / "one.tar.xz", tmp_path) / "edits"
@@ -137,7 +149,7 @@ def test_renamed_tables_keep_their_rows_and_can_get_their_names_back(release: Pa
         "sum: net": "sum: amount",
     }
     edit_configuration(folder, former_names)
-    with started({"": folder}, "run") as urls:
+    with started({"": folder}, "run", "--database.discard=stock") as urls:
         assert is_answered(expect_totals("budget", 2, 1070, branch="frozen"), urls[""]), log(folder)
         assert is_answered(expect_totals("stock", 3, 61), urls[""]), log(folder)
 
@@ -350,10 +362,15 @@ def copy_configurations(stored: Path, folder: Path) -> dict[str, Path]:
 
 
 def unpacked(archive: Path, folder: Path) -> Path:
-    """Unpack a data folder and return it."""
+    """Unpack a data folder, follow the upgrade guide in its settings, and return it."""
     with tarfile.open(archive) as files:
         files.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has it from 3.11.4
         files.extractall(folder)
+    for settings in folder.rglob("application.yml"):
+        text = settings.read_text(encoding="utf-8")
+        for name in OUTDATED_FILES.get(archive.parent.name, ()):
+            text = text.replace(f"{{csv: {name}.csv}}", f"{{csv: {name}.csv, reload: never}}")
+        settings.write_text(text, encoding="utf-8")
     return folder / archive.name.partition(".")[0]
 
 

@@ -222,8 +222,8 @@ def test_a_statement_that_the_engine_refuses_is_no_problem_of_the_file(tmp_path:
 
 
 def test_a_missing_file_is_found_before_the_start(tmp_path: Path) -> None:
-    """Unless the database file may have its rows already."""
-    text = "database: {path: shop.duckdb, tables: {sales: {source: {csv: [sales.csv, 'more/*.csv']}}}}"
+    """Unless the database file may have the rows of a frozen table already."""
+    text = "database: {path: shop.duckdb, tables: {sales: {source: {csv: [sales.csv, 'more/*.csv'], reload: never}}}}"
     (tmp_path / "application.yml").write_text(text)
     (tmp_path / "sale.csv").write_text("a\n1\n")
     context = RUNNER.directory(tmp_path).prepare()

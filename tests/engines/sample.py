@@ -23,7 +23,9 @@ PART = "flight % 20 = 0"
 """The condition on the flights that are used."""
 AUTO = [DatabaseAutoConfiguration, EnginesAutoConfiguration, OlapAutoConfiguration, SecurityAutoConfiguration]
 runner = ContextRunner(auto=AUTO)
-on_node = runner.directory(SAMPLE).properties({"database.tables.flights.source.where": PART})
+on_node = runner.directory(SAMPLE).properties(
+    {"database.tables.flights.source.where": PART, "database.path": ":memory:"}
+)
 
 
 def in_engine(address: str, *names: str, auto: Sequence[type] = (), **changes: object) -> ContextRunner:

@@ -21,7 +21,7 @@ AUTO = [
     LoginAutoConfiguration,
 ]
 MODEL = """
-database: {tables: {sales: {columns: {item: text}}}}
+database: {path: ":memory:", tables: {sales: {columns: {item: text}}}}
 schemas: {Till: {base: sales, cubes: {till: {dimensions: {Item: [item]}, measures: {sold: {count: "*"}}}}}}
 security:
   users:

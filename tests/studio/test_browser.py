@@ -31,7 +31,8 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> ContextRunner:
     folder: Path = tmp_path_factory.mktemp("shop")
     (folder / "sales.csv").write_text(ROWS)
     (folder / "application.yml").write_text(MODEL)
-    return ContextRunner(AUTO).directory(folder).properties({"server.port": 0, "studio.max-columns": 20})
+    own = {"server.port": 0, "studio.max-columns": 20, "database.path": ":memory:"}  # several nodes use the folder
+    return ContextRunner(AUTO).directory(folder).properties(own)
 
 
 @pytest.fixture(scope="module")

@@ -143,6 +143,10 @@ class Inventory:
             outcome,
             f". Its remains are in {quarantined.parent}" if quarantined else "",
         )
+        self.forget(role)
+
+    def forget(self, role: str) -> None:
+        """Remove the entry of a role."""
         with _changing:
             self._write({name: file for name, file in self._read().items() if name != role})
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from pathlib import Path
 
 
@@ -15,8 +16,13 @@ class PendingRestore(ABC):
         """The first record of `ClusterInstallation`, if this node founds a cluster."""
 
     @abstractmethod
-    async def restore_database(self, path: str | Path) -> str | Path:
-        """Restore the analytic database, given ``database.path``, and return the path to open."""
+    async def restore_database(self, path: str | Path, make_way: Callable[[], None]) -> str | Path:
+        """Restore the analytic database, and return the path to open.
+
+        Args:
+            path: its file, or ``:memory:``.
+            make_way: removes the file of an earlier start if that loses nothing.
+        """
 
     @abstractmethod
     async def restore_file(self, kind: str, path: Path) -> str:

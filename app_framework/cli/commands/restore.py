@@ -217,9 +217,11 @@ def _write_file(repository: BackupRepository, item: tuple[str, str], into: Path,
     from app_framework.backup.history import describe_former_files
     from app_framework.cli.backups import write_file
 
+    backup = repository.find(*item, until=until)
+    if item[0] == "nodes" and into.exists():
+        _make_way(into)
     if into.exists():
         raise CommandError(f"{into} exists, and is not overwritten.", "Specify a new file.")
-    backup = repository.find(*item, until=until)
     with progress(f"Writing {into}"):
         write_file(repository, backup, into)
     click.echo(f"{into}: restored from {backup.id}, {summary(backup)}")
@@ -227,3 +229,16 @@ def _write_file(repository: BackupRepository, item: tuple[str, str], into: Path,
         say(f"{former}.")
     if item[0] == "nodes":
         say(f"Start the node with it: --database.path={quote_argument(into)}")
+
+
+def _make_way(file: Path) -> None:
+    """Move the analytic database in a data folder away, unless it has written values."""
+    from app_framework._internal.files.inventory import Inventory
+    from app_framework.database.errors import DatabaseLockedError
+    from app_framework.database.stored_file import quarantine_derived
+
+    try:
+        quarantine_derived(file, Inventory(file.parent))
+    except DatabaseLockedError as error:
+        owner = error.owner or "a running node"
+        raise CommandError(f"{file} is in use by {owner}.", "Stop the node, or specify a new file.") from error

@@ -40,6 +40,7 @@ class LakeFeed(TableFeed):
         self._position: list[str] = []
         self._files: Set[str] | None = None  # the files whose rows the table has, if new ones can be added to them
         self._changed = database.changes(table).last
+        self._at_start = self._core.sources.get(table)
 
     @property
     def is_possible(self) -> bool:
@@ -68,11 +69,17 @@ class LakeFeed(TableFeed):
     async def _restore(self) -> None:
         await super()._restore()
         self._complete()
-        self.state.is_caught_up = True
+        if self._at_start.error:  # the start could not reach the lake
+            self.state.current_s = self._at_start.current_s
+            self.state.is_quiet = False
+            self._set_error(self._at_start.error)
+        else:
+            self.state.is_caught_up = True
 
     async def _read_source(self) -> None:
         with self._reading():
             await asyncio.to_thread(self._follow)
+        self.state.is_caught_up = True
         self._report("")
 
     def _follow(self) -> None:

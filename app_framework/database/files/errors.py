@@ -41,6 +41,10 @@ class FileRefusedError(UserError):
         return f"{text}. {self.advice}" if self.advice else f"{text}."
 
 
+class FetchError(FileRefusedError):
+    """Raised when the server with a file does not send all of it."""
+
+
 def setting(name: str, value: object) -> str:
     """Return a setting as advice names it, so that it can be pasted into a configuration.
 

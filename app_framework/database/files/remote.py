@@ -19,7 +19,7 @@ from urllib.request import getproxies, proxy_bypass
 
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.database.files.compression import DISK_SHARE, PIECE_BYTES
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FetchError, FileRefusedError
 from app_framework.database.files.source_file import (
     FolderValues,
     folder_values,
@@ -63,9 +63,9 @@ class RemoteFile:
                         raise FileRefusedError(f"it has more than {limit:,} bytes", file=self.address)
                     copy.write(piece)
                 if getattr(source, "length", 0):  # `HTTPResponse.read` does not report a connection that ends early
-                    raise FileRefusedError("the connection ended before the end of the file", file=self.address)
+                    raise FetchError("the connection ended before the end of the file", file=self.address)
         except (OSError, HTTPException) as error:
-            raise FileRefusedError(f"it cannot be fetched: {error}", file=self.address) from None
+            raise FetchError(f"it cannot be fetched: {error}", file=self.address) from None
         return target
 
 

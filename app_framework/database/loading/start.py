@@ -12,6 +12,8 @@ from app_framework._internal.clock import Clock
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
 from app_framework.database.errors import DatabaseError, ResultTooLargeError
+from app_framework.database.feeding.source_status import UnreachedSource
+from app_framework.database.loading.load_stamps import forget_used_discards
 from app_framework.database.loading.start_plan import RefusedStartError, StartPlan
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
@@ -45,6 +47,7 @@ class Start:
     loaded_rows: Mapping[str, int]  # by table, the rows that it has loaded into memory
     file_sources: Mapping[str, Source]  # by table
     plan: StartPlan
+    unreached: Mapping[str, UnreachedSource]  # by table
 
 
 def start_tables(
@@ -67,6 +70,7 @@ def start_tables(
                     Savepoint(cursor).note_upgrade()
                 if Savepoint(cursor).roll_back(Ledger(cursor, clock)):
                     reports.append("the last start did not succeed, so its changes to the tables were undone")
+                forget_used_discards(cursor, given_up)
         loader = TableLoader(
             engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed, given_up=given_up
         )
@@ -104,6 +108,8 @@ def start_tables(
         loader.values.log_outcome()
         for warning in warnings:
             _logger.warning("%s", warning)
+        for name, source in loader.unreached.items():
+            _logger.warning("table %s keeps its stored rows, which are marked as behind: %s", name, source.reason)
     reports += loader.reports
     return Start(
         loaded,
@@ -118,6 +124,7 @@ def start_tables(
         loader.loaded_rows,
         {table.name: table.source for table in tables if table.source},
         loader.plan,
+        loader.unreached,
     )
 
 

@@ -211,7 +211,12 @@ def test_who_asks_is_said_as_in_other_commands(af: Af, shop: Path) -> None:
         "security.tokens.ci.token": "t0ken-t0ken-t0ken-t0ken",
         "security.tokens.ci.roles": ["reader"],
     }
-    with ContextRunner(AUTO).directory(shop).properties(secured).run() as context:
+    with (
+        ContextRunner(AUTO)
+        .directory(shop)
+        .properties({**secured, "app.data-dir": str(shop / "secured")})
+        .run() as context
+    ):
         question = ["query", "sales", "--measure", "lines", "--url", context.addresses["http"]]
         refused = af(*question)
         assert (refused.exit_code, "AF_TOKEN" in refused.stderr) == (1, True)

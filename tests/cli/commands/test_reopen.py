@@ -420,8 +420,6 @@ def test_a_row_that_looks_like_a_total_stays_a_warning_with_a_database_file(fold
     rows = "item,amount\n" + "".join(f"i{row},{3 * row + 1}\n" for row in range(30))
     file.write_text(f"{rows}zz,1335\n")
     opened(".", "--save", "shop")
-    config = folder / "shop" / "application.yml"
-    config.write_text(config.read_text().replace("database:\n", "database:\n  path: shop.duckdb\n"))
 
     def count_doubts() -> int:
         with run_saved(folder / "shop") as client:

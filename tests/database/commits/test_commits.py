@@ -132,7 +132,7 @@ def test_a_source_that_is_loaded_anew_replaces_the_rows_in_a_new_version(tmp_pat
     with Database.open(file, tables=[table]) as database:
         database.commit([Insert("t", [{"id": 2}])])
         assert rows_at(database, table="t") == [(1,), (2,)]
-    with Database.open(file, tables=[table]) as database:
+    with Database.open(file, tables=[table], discard=["t"]) as database:
         assert rows_at(database, table="t") == [(1,)]
         assert rows_at(database, database.versions[-2], table="t") == [(1,), (2,)]
 

@@ -40,8 +40,10 @@ def test_a_file_of_a_web_server_is_loaded_and_loaded_again_when_it_has_changed(
     address = f"{web}/sales/all.csv.gz?signature=secret"
     assert rows(address, tmp_path) == [(3, "Linz")]
     (files / "sales" / "all.csv.gz").write_bytes(gzip.compress(b"id,city\n4,Enns\n5,Wels\n"))
-    assert rows(address, tmp_path) == [(3, "Linz")]
-    assert rows(address, tmp_path, reload="if-changed") == [(4, "Enns"), (5, "Wels")]
+    assert rows(address, tmp_path, reload="never") == [(3, "Linz")]
+    assert rows(address, tmp_path) == [(4, "Enns"), (5, "Wels")]
+    (files / "sales" / "all.csv.gz").unlink()
+    assert rows(f"{address}-renewed", tmp_path) == [(4, "Enns"), (5, "Wels")]
     with pytest.raises(ModelError, match="404") as refused:
         rows(f"{web}/sales/none.csv?signature=secret", tmp_path / "other")
     assert "secret" not in str(refused.value)
@@ -101,7 +103,8 @@ def test_without_an_etag_the_content_shows_whether_a_file_has_changed(tmp_path: 
             database.commit([Insert("sales", [{"id": 7}])])
         assert rows(f"{web}/a.csv", tmp_path, reload="if-changed") == [(1,), (7,)]
         served["Content"] = "id\n2\n"
-        assert rows(f"{web}/a.csv", tmp_path, reload="if-changed") == [(2,)]
+        with pytest.raises(ModelError, match="has other rows"):
+            rows(f"{web}/a.csv", tmp_path, reload="if-changed")
     assert len(requests) == 3
 
 

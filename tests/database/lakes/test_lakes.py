@@ -58,6 +58,19 @@ def test_a_table_follows_a_generated_history(lake: Lake, seed: int, tmp_path: Pa
 
 
 @pytest.mark.slow
+def test_a_lake_that_is_away_at_a_start_leaves_its_table_behind_until_it_returns(lake: Lake, tmp_path: Path) -> None:
+    runner = configure(tmp_path, **{lake.kind: str(lake.path)}, every="200ms")
+    with runner.run() as node:
+        rows = node[Database].query("SELECT count(*) FROM t")
+    away = lake.path.rename(tmp_path / "away")
+    with runner.run() as node:
+        assert (node[Database].query("SELECT count(*) FROM t"), [*node[Database].behind]) == (rows, ["t"])
+        away.rename(lake.path)
+        wait_for(node, lambda state: "trouble" not in state)
+        assert node[Database].behind == {}
+
+
+@pytest.mark.slow
 def test_new_columns_arrive_with_a_restart_and_lost_ones_stop_the_table(lake: Lake, tmp_path: Path) -> None:
     runner = configure(tmp_path, **{lake.kind: str(lake.path)}, every="200ms", where="id >= 0")
     with runner.run() as node:

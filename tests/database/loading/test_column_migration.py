@@ -180,9 +180,9 @@ def test_a_refused_start_changes_no_column(start, caplog):
 @pytest.mark.slow
 def test_a_loaded_table_gets_an_empty_column_only_if_a_reload_would_lose_rows(start, tmp_path):
     (tmp_path / "t.csv").write_text("id,n\n1,2\n")
-    source = Source.of(csv=tmp_path / "t.csv")
+    source = Source.of(csv=tmp_path / "t.csv", reload="never")
     start(source=source).close()
-    with pytest.raises(ModelError, match="reload: on-start"):
+    with pytest.raises(ModelError, match="discard=t"):
         start(source=source, note="text")
     with start(source=source, n="decimal(21,2)") as database:
         write(database, id=2, n=0.5)

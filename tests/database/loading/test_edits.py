@@ -249,13 +249,12 @@ class Shop:
         self.values = renamed
 
     def check(self, model, database, given_up):
-        """Check that only values are gone that a reload or a name has given up, and that the dry run has said so."""
+        """Check that only values are gone that a name has given up, and that the dry run has said so."""
         declared = {name.lower() for name in database.tables}
-        reloaded = {name.lower() for name, table in model.tables.items() if table.source in ("if-changed", "on-start")}
         lost = {value for value in self.values if value[0].lower() in declared} - read_values(database)
         for table, branch, column, _ in lost:
             names = {f"{table}.{column}", table if branch == "master" else f"{table}@{branch}"}
-            assert names & {*given_up} or (branch == "master" and table.lower() in reloaded), self.prediction.output
+            assert names & {*given_up}, self.prediction.output
         losing = {table.lower() for table, *_ in lost}
         assert losing <= self.list_predicted("lose"), self.prediction.output
         if not any(given_up):
@@ -312,8 +311,7 @@ def make_harmless_edits(shop, edited, is_first):
         assert context is not None or outdated, shop.refusal
     if context is not None:
         former, shop.model = shop.model, edited
-        always_reloaded = {name.lower() for name, table in edited.tables.items() if table.source == "on-start"}
-        assert shop.list_predicted("lose") <= always_reloaded or outdated, shop.prediction.output
+        assert not shop.list_predicted("lose"), shop.prediction.output
         if not outdated and (is_first or shop.chance.random() < 0.7):
             roll_back(shop, former)
 

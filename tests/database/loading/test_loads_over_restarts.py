@@ -16,7 +16,7 @@ from app_framework.testing import ContextRunner
 
 MODEL = """
 app: {name: shop}
-database: {path: shop.duckdb, tables: {sales: {source: {csv: sales.csv}}}}
+database: {path: shop.duckdb, tables: {sales: {source: {csv: sales.csv, reload: never}}}}
 schemas: {Shop: {base: sales, cubes: {shop: {dimensions: {Place: [city]}, measures: {lines: {count: "*"}}}}}}
 """
 
@@ -83,7 +83,7 @@ def test_files_that_have_changed_and_are_not_loaded_again_are_named(
     with opened(tmp_path) as database:
         assert database.query("FROM sales") == [(1,)]
     (message,) = caplog.messages
-    assert "--database.tables.sales.source.reload=on-start" in message
+    assert "--database.discard=sales" in message
 
 
 @pytest.mark.slow
@@ -98,9 +98,10 @@ def test_a_long_load_says_that_it_goes_on(
 
 
 @pytest.mark.slow
-def test_a_reload_keeps_the_types_of_the_table(tmp_path: Path) -> None:
+def test_a_reload_keeps_the_types_that_a_branch_depends_on(tmp_path: Path) -> None:
     (tmp_path / "sales.csv").write_text("id,price\n1,2.5\n")
-    opened(tmp_path).close()
+    with opened(tmp_path) as database:
+        database.create_branch("plan").result()
     (tmp_path / "sales.csv").write_text("id,price,note\n1,2,x\n")
     with opened(tmp_path, "if-changed") as database:
         assert [column.type.name for column in database.tables["sales"].columns.values()] == [

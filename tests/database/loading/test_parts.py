@@ -76,7 +76,10 @@ def test_placing_a_table_never_drops_written_rows(orders, tmp_path, branch):
             Database.open(tmp_path / "db", tables=[reloaded])
         with Database.open(tmp_path / "db") as database:
             database.delete_branch(branch).result()
-    with Database.open(tmp_path / "db", tables=[reloaded]) as database:
+    else:
+        with pytest.raises(ModelError, match=r"discard=orders$"):
+            Database.open(tmp_path / "db", tables=[reloaded])
+    with Database.open(tmp_path / "db", tables=[reloaded], discard=["orders"]) as database:
         assert "parts 1, 3 of 3" in repr(database.tables["orders"])
         with pytest.raises(ReadOnlyTableError, match="Write to its source: its CSV files"):
             database.commit([Insert("orders", [{"id": 99}])])

@@ -123,7 +123,7 @@ def test_a_loaded_table_keeps_its_written_rows_whichever_names_its_file_has(star
     with start(replace(NEW, source=source)) as database:
         assert read(database, "budget") == before
     file.write_text(f"{header}\n6,60\n")
-    with start(replace(NEW, source=source)) as database:
+    with start(replace(NEW, source=source), discard=["budget"]) as database:
         assert database.query("SELECT number, net FROM budget") == [(6, 60)]
         assert read(database, "budget")["following"] == [(3, 30), (6, 60)]
 
@@ -143,7 +143,7 @@ def test_ambiguous_renames_are_refused(renames, refusal):
 
 def test_the_setting_can_follow_a_start_that_has_added_the_new_column_to_a_loaded_table(start, tmp_path):
     (tmp_path / "plan.csv").write_text("id,amount\n5,50\n")
-    loaded = Table("plan", Source.of(csv=tmp_path / "plan.csv"), "id")
+    loaded = Table("plan", Source.of(csv=tmp_path / "plan.csv", reload="never"), "id")
     before = fill(start(loaded))
     forgotten = replace(loaded, columns={"net": "bigint"})
     start(forgotten).close()

@@ -154,7 +154,7 @@ def test_a_column_is_renamed_back_in_each_kind_of_source(node, tmp_path, kind):
 
 def test_a_loaded_column_makes_way_for_the_one_whose_name_it_has_taken(node):
     plan = node.declare_loaded(text="amount,cost\nhigh,7\n")
-    node.start(replace(plan, renamed_columns={"net": "amount"}))
+    node.start(replace(plan, columns={"net": "text"}, renamed_columns={"net": "amount"}))
     node.start(replace(plan, columns={"net": "text"}, renamed_columns={"amount": "cost"}))
     assert node.start(plan, query="SELECT amount, cost FROM plan") == [("high", 7)]
 

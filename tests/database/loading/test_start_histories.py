@@ -37,7 +37,12 @@ class Shop:
             *more,
         ]
         references, limits = ["sales.k -> jours.k", "sales.shop -> shops.id"], DatabaseLimits(1, versions_kept=3)
-        self.database = Database.open(self.path, tables=tables, references=references, limits=limits, provisional=True)
+        discard = ["shops"] if self.reloads else []
+        if discard:  # a name counts again after a start without it
+            Database.open(self.path, limits=limits).close()
+        self.database = Database.open(
+            self.path, tables=tables, references=references, limits=limits, provisional=True, discard=discard
+        )
         measures = {"total": {"sum": summed}, "to_date": {"cumulative": "total", "level": "date"}}
         self.cube = Cube.of(
             CubeDefinition.of("c", base="sales", dimensions=DIMENSIONS, measures=measures), self.database

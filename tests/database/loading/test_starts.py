@@ -94,7 +94,7 @@ def test_branches_go_on_hiding_rows_without_a_key_that_a_reload_has_moved(start,
         with start(file(lines), discard=["t.gone"]) as database:
             assert read(database, branch="frozen") == [(2, None), (9, None)]
             assert read(database, branch="following") == [(1, 0), (2, 0), (3, 0), (9, None)]
-    with pytest.raises(ModelError, match="reload: on-start"):  # a reload does not count as a written row
+    with pytest.raises(ModelError, match="remove `source`"):  # a reload does not count as a written row
         start(file("n 1", "never", note="text"))
 
 

@@ -209,7 +209,7 @@ def test_a_stored_table_needs_its_files_no_more(tmp_path: Path) -> None:
 def test_a_stored_table_of_another_type_is_refused(tmp_path: Path) -> None:
     file = write(tmp_path / "a.csv", "x\n1\n")
     Database.open(tmp_path / "t.duckdb", tables=[Table("t", Source.of(csv=file))]).close()
-    changed = Table("t", Source.of(csv=file), columns={"x": "date"})
+    changed = Table("t", Source.of(csv=file, reload="never"), columns={"x": "date"})
     (problem,) = problems(changed, path=tmp_path / "t.duckdb")
     assert (problem.code, problem.where) == ("TABLE_DIFFERS", "database.tables.t.columns.x")
 

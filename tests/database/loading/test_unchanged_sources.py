@@ -1,4 +1,4 @@
-"""A source has changed only if it has other rows, and a reload says which written rows it drops."""
+"""A source has changed only if it has other rows, and a reload drops no written rows unasked."""
 
 import itertools
 import logging
@@ -8,9 +8,10 @@ import shutil
 import duckdb
 import pytest
 
-from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
+from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, ModelError, Source, Table
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.loading import loaded_content
+from app_framework.database.reading.file_table import FileReader
 
 pytestmark = pytest.mark.slow
 LINES = "id,city\n1,Köln\n2,Graz\n"
@@ -31,12 +32,13 @@ def save(tmp_path):
 
 @pytest.fixture
 def start(tmp_path, save, caplog):
-    def start(name="t.csv", reload="if-changed", columns=None, where="", **settings):
+    def start(name="t.csv", reload="if-changed", columns=None, where="", discard=(), **settings):
         caplog.clear()
         files = {name.rpartition(".")[2]: tmp_path / name}
         source = Source.of(reload=reload, where=where, settings=FileSettings(**settings), **files)
         tables = [Table("t", source, "id", columns or {})]
-        return Database.open(tmp_path / "t.duckdb", tables=tables, limits=DatabaseLimits(1, versions_kept=1))
+        limits = DatabaseLimits(1, versions_kept=1)
+        return Database.open(tmp_path / "t.duckdb", tables=tables, limits=limits, discard=discard)
 
     caplog.set_level(logging.WARNING)
     return start
@@ -57,7 +59,7 @@ def read(database):
 def remove_digests(folder):
     """Leave the records that a release without digests would have written."""
     with duckdb.connect(str(folder / "t.duckdb")) as connection:
-        connection.execute("DELETE FROM _app_framework.receipts WHERE source = '#content'")
+        connection.execute("DELETE FROM _app_framework.receipts WHERE source IN ('#content', '#stamp')")
 
 
 def test_a_file_with_the_rows_of_the_last_load_replaces_nothing(start, save, caplog):
@@ -68,15 +70,15 @@ def test_a_file_with_the_rows_of_the_last_load_replaces_nothing(start, save, cap
     assert read(start(columns={"id": "decimal(9,2)"})) == WRITTEN
     assert caplog.messages == []
     save(LINES.replace("Graz", "Gras"))
-    assert read(start()) == [(1, "Köln"), (2, "Gras")]
-    assert caplog.messages == ["table t is loaded again from its source, as `reload` says, which drops 2 written rows"]
+    with pytest.raises(ModelError, match="would drop 2 written rows"):
+        start()
+    assert read(start(discard=["t"])) == [(1, "Köln"), (2, "Gras")]
+    assert caplog.messages == ["this start discards 2 written rows of table 't', as database.discard says"]
 
 
-def test_an_untouched_file_is_not_read(start, tmp_path):
+def test_an_untouched_file_is_not_read(start, monkeypatch):
     write(start())
-    file = tmp_path / "t.csv"
-    file.write_bytes(file.read_bytes().replace(b"Graz", b"Gras"))
-    os.utime(file, (0, 1))
+    monkeypatch.delattr(FileReader, "table")
     assert read(start()) == WRITTEN
 
 
@@ -89,7 +91,7 @@ def test_a_start_records_the_missing_digest_of_an_unchanged_file(start, save, tm
     assert read(start()) == WRITTEN
 
 
-def test_without_a_digest_the_rows_of_the_last_load_decide_while_they_exist(start, save, tmp_path, caplog):
+def test_without_a_digest_the_rows_of_the_last_load_decide_while_they_exist(start, save, tmp_path):
     with start() as database:
         database.commit([Insert("t", [{"id": 9, "city": "Wien"}])])
     remove_digests(tmp_path)
@@ -99,8 +101,8 @@ def test_without_a_digest_the_rows_of_the_last_load_decide_while_they_exist(star
     write(database)
     remove_digests(tmp_path)
     save()
-    assert read(start()) == [(1, "Köln"), (2, "Graz")]
-    assert "drops 2 written rows" in caplog.text
+    with pytest.raises(ModelError, match="would drop 2 written rows"):
+        start()
 
 
 def test_the_advice_to_reload_comes_only_for_other_rows_and_names_its_price(start, save, caplog):
@@ -112,11 +114,14 @@ def test_the_advice_to_reload_comes_only_for_other_rows_and_names_its_price(star
     for _ in range(2):
         assert read(start(reload="never")) == WRITTEN
         assert "Such a reload drops 2 written rows" in caplog.text
-    with start(reload="on-start") as database:
-        assert "which drops 2 written rows" in caplog.text
+    with start(reload="never", discard=["t"]) as database:
+        assert "discards 2 written rows" in caplog.text
         database.commit([Delete("t", Condition("id = 3"))])
-    start(reload="on-start").close()
+    save(f"{LINES}3,Rom\n4,Ulm\n")
+    start(reload="never").close()
     assert "brings back the rows that were deleted" in caplog.text
+    with pytest.raises(ModelError, match="would drop the deletions in table 't'"):
+        start()
 
 
 @pytest.mark.parametrize(
@@ -132,7 +137,8 @@ def test_the_digest_of_large_tables_finds_a_single_other_value(start, tmp_path, 
     shutil.copyfile(tmp_path / "t.parquet", tmp_path / "moved.parquet")
     assert read(start("moved.parquet")) == [(1, "Linz"), (9, "Wien")]
     save_parquet(second)
-    assert read(start("t.parquet")) == [(1, "Köln")]
+    with pytest.raises(ModelError, match="has other rows"):
+        start("t.parquet")
 
 
 def test_a_touched_file_is_unchanged_also_after_a_column_has_become_text(start, save):
@@ -143,4 +149,5 @@ def test_a_touched_file_is_unchanged_also_after_a_column_has_become_text(start, 
     save(lines)
     assert read(start(columns={"day": "text"})) == WRITTEN
     save(lines.replace("30.", "29."))
-    assert read(start(columns={"day": "text"})) == [(1, "Köln"), (2, "Graz")]
+    with pytest.raises(ModelError, match="has other rows"):
+        start(columns={"day": "text"})

@@ -51,7 +51,7 @@ def test_a_table_that_is_loaded_anew_forgets_what_was_put_into_it(tmp_path: Path
     table = Table("sales", Source.of(csv=tmp_path / "sales.csv", reload="on-start"))
     with Database.open(tmp_path / "db", tables=[table]) as database:
         put(database, 2, MONDAY)
-    with Database.open(tmp_path / "db", tables=[table]) as database:
+    with Database.open(tmp_path / "db", tables=[table], discard=["sales"]) as database:
         assert count(database) == 1
         assert not put(database, 2, MONDAY)[1]
 

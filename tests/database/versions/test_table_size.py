@@ -48,7 +48,7 @@ def test_keys_are_checked_again_only_if_they_or_the_rows_are_new(tmp_path: Path,
     with pytest.raises(ModelError, match=r"\(shop\) is not a key"):
         Database.open(file, tables=[replace(sales, key=("shop",))])
     with pytest.raises(ModelError, match=r"\(id\) is not a key"):
-        Database.open(file, tables=[write_sales(tmp_path, 6, "range // 2")])
+        Database.open(file, tables=[write_sales(tmp_path, 6, "range // 2")], discard=["sales"])
 
 
 @pytest.mark.parametrize("branch", ["master", "frozen", "following"])

@@ -76,6 +76,8 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
             (folder / "rates.csv").write_text("currency,rate\nUSD,2\n")
             (folder / "application.yml").write_text(USERS + model)
             own = {"server.port": 0, "sql-endpoint.port": 0, "app.name": name, "app.data-dir": str(store)}
+            if model == DATA_NODE:  # the nodes share their data folder, for the store in it
+                own["database.path"] = str(folder / "tables.duckdb")
             runner = ContextRunner([*AUTO, McpAutoConfiguration, SqlEndpointAutoConfiguration]).directory(folder)
             started[name] = stack.enter_context(runner.properties(own).override(MemoryNetwork, network).run())
         with as_user(started["q"], "eve") as eve:

@@ -205,6 +205,7 @@ def test_rules_that_do_not_fit_or_differ_between_nodes_are_reported(tmp_path: Pa
     """In the health of the node. Each node applies its own rules, so they would be mixed silently."""
     network, store = MemoryNetwork(), {"app.data-dir": str(tmp_path / "store")}
     store["management.endpoint.health.show-details"] = "always"
+    store["database.path"] = ":memory:"  # the nodes share their data folder
     wrong = MODEL + RULES.replace("{cube: world, groups: [controlling]}", "{cube: world, groups: [x], hide: [margn]}")
     first = opened(tmp_path / "a", EU, MODEL + RULES, **store).override(MemoryNetwork, network)
     second = opened(tmp_path / "b", OTHERS, wrong, **store, **{"app.name": "b"}).override(MemoryNetwork, network)

@@ -42,7 +42,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Applicatio
     (folder / "sales.csv").write_text(ROWS)
     (folder / "application.yml").write_text(MODEL)
     runner = ContextRunner(auto=[DatabaseAutoConfiguration, OlapAutoConfiguration, WebAutoConfiguration])
-    runner = runner.directory(folder).properties({"server.enabled": False})
+    runner = runner.directory(folder).properties({"server.enabled": False, "database.path": ":memory:"})  # for two
     with ExitStack() as opened:
         yield opened.enter_context(runner.run()), opened.enter_context(runner.sources(own).run())
 

@@ -78,6 +78,19 @@ def test_each_worker_responds_and_runs_the_schedules(tmp_path: Path) -> None:
 
 
 @pytest.mark.processes
+def test_workers_serve_their_sources_and_refuse_what_they_would_lose(tmp_path: Path) -> None:
+    (tmp_path / "orders.csv").write_text("id\n1\n")
+    cubes = "schemas: {Shop: {base: orders, cubes: {shop: {measures: {total: {sum: id}}}}}}"
+    with two_workers(tmp_path, f"database: {{tables: {{orders: {{source: {{csv: orders.csv}}}}}}}}\n{cubes}") as log:
+        assert log.read_text().count("startup complete") == 2
+        url = re.search(r"http://[\d.:]+", log.read_text())[0]
+        for path, body in (("/database/tables/orders/rows", [{"id": 2}]), ("/cubes/shop/branches", {"name": "plan"})):
+            refused = httpx.post(url + path, json=body)
+            assert (refused.status_code, "Run a single process" in refused.text) == (409, True)
+        assert httpx.get(f"{url}/cubes/shop/query?measures=total").json()["rows"] == [[1]]
+
+
+@pytest.mark.processes
 def test_a_second_worker_is_refused_a_database_file(tmp_path: Path) -> None:
     with two_workers(tmp_path, "database: {path: shop.duckdb, tables: {orders: {columns: {id: integer}}}}") as log:
         assert re.search(r"shop\.duckdb.*in use by", " ".join(log.read_text().split()))
