@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from typing_extensions import override
 
@@ -77,7 +78,8 @@ class PlacedCube(QueryCube):
     @override
     def _create_topology(self) -> Topology:
         gate = super()._create_topology().gate
-        read_only = core_of(self.local.database).writer.read_only
+        writer = core_of(self.local.database).writer
+        read_only = ChainMap(writer.unreplicated, cast("dict[str, str]", writer.read_only))
         division = Division(self.local.model)
         return Topology(replace(gate, placement=Placement(self.name, self._edition, read_only, division)))
 

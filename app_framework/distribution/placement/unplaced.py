@@ -36,7 +36,7 @@ class TableUse:
 
     exempt: Collection[str] = ()  # those of declared data cubes, and those that are declared local
     beside_parts: Collection[str] = ()  # those in cubes over divided rows, which cannot have whole copies
-    are_shared: bool = False  # whether writes through cubes go to all nodes, because some table has a placement
+    is_refused: bool = False  # whether only feeds may write to the others, because some table has a placement
 
 
 class UnplacedTables:
@@ -104,17 +104,11 @@ class UnplacedTables:
 
     def _describe(self, table: str, nodes: list[str]) -> str:
         names = f"{', '.join(nodes[:-1])} and {nodes[-1]}"
-        if self.use.are_shared:
-            state = f"a write through a cube goes to {names}, but fails while one is down, and a new node lacks it"
+        if self.use.is_refused:
+            state = f"its rows are never replicated between {names}, so only a feed can write to it"
         else:
             state = f"each of the nodes {names} has its own rows, and a write reaches only one of them"
-        if table in self.use.beside_parts:
-            hint = "Beside divided rows it cannot have `copies: all`, so keep its rows in a source such as `source.sql`"
-        elif table in self._fed:
-            hint = "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
-        else:
-            first = "Replace its `source` by `columns`, and give" if table in self._core.file_sources else "Give"
-            hint = f"{first} it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`"
+        hint = advise_on_table(table, self.use, self._fed, self._core.file_sources)
         return f"Table {table!r} has no placement: {state}. {hint}."
 
     def _log_warnings(self) -> None:
@@ -163,3 +157,13 @@ class UnplacedTables:
     async def _follow_records(self) -> None:
         async for _ in follow_records(self._store, PREFIX):
             self._log_warnings()
+
+
+def advise_on_table(table: str, use: TableUse, fed: Collection[str], loaded: Collection[str]) -> str:
+    """Return the hint for a table without a placement. The tables that are `loaded` have files as their source."""
+    if table in use.beside_parts:
+        return "Beside divided rows it cannot have `copies: all`, so keep its rows in a source such as `source.sql`"
+    if table in fed:
+        return "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
+    first = "Replace its `source` by `columns`, and give" if table in loaded else "Give"
+    return f"{first} it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`"

@@ -1,5 +1,5 @@
 """The rows that no source has, in an application with placement: written tables and branches.
 
-Writes through cubes reach all nodes. Nothing copies them later, so nodes compare digests and warn of differences. Start
-reading at `comparison.py`.
+Writes to branches reach all nodes, and those of feeds only one. Nothing copies them later, so nodes compare digests and
+warn of differences. Start reading at `comparison.py`.
 """

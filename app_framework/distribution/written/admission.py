@@ -244,7 +244,8 @@ class Admission:
         elif await self._read_digest(name) not in ("", state.first_rows):
             return Obstacle(
                 "it has rows that are not from the log, and keeps them. Start it without the placement of the table,"
-                " and export them with a drillthrough. Then delete them with POST /database/tables/"
+                " but with its name in `distribution.local-tables`, and export them with a drillthrough. Then delete"
+                " them with POST /database/tables/"
                 f"{self._copy.tables[name].name}/delete, and start it with the placement"
             )
         self._empty.discard(name)

@@ -63,18 +63,17 @@ def test_every_node_says_that_each_has_its_own_rows(distribution, start, shop, c
     assert list_logged(caplog) == {"orders", "plans", "visits"}
 
 
-def test_beside_a_placement_writes_go_to_all_nodes_unless_the_table_is_local(distribution, start, shop, caplog):
+def test_beside_a_placement_only_a_local_table_takes_writes(distribution, start, shop, caplog):
     shop["distribution"]["local-tables"] = ["visits"]
     a, b = nodes = start()
     for node, goal in ((a, 1), (b, 20)):
-        write(node, "plans", goal)
         write(node, "visits", goal)
+    refused = a.client.post("/cubes/plans/tables/plans/rows", json=[{"id": 1}])
+    assert (refused.status_code, "Give it `copies: all` in" in refused.text) == (409, True)
     distribution.advance("1s")
-    answers = [ask(node, cube, measures=["goal"]) for cube in ("plans", "visits") for node in nodes]
-    assert [(each["rows"][0][0], each["partial"]) for each in answers] == [(each, False) for each in (21, 21, 1, 20)]
-    (warning,) = list_warnings(b)
-    assert warning.startswith("Table 'plans' has no placement: a write through a cube goes to a and b, but fails")
-    assert ("`copies: all`" in warning, list_logged(caplog)) == (True, {"plans"})
+    answers = [ask(node, "visits", measures=["goal"]) for node in nodes]
+    assert [(each["rows"][0][0], each["partial"]) for each in answers] == [(1, False), (20, False)]
+    assert (list_warnings(b), list_logged(caplog)) == ([], {"plans"})
 
 
 def test_data_cubes_and_local_tables_are_exempt(distribution, start, shop, caplog):

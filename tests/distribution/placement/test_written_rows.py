@@ -9,9 +9,10 @@ from contextlib import suppress
 import pytest
 
 from app_framework import Application
-from app_framework.client import AsyncCubes, connect
+from app_framework.client import AsyncCubes
 from app_framework.database import Database
 from app_framework.distribution.writing.table_service import TableService
+from app_framework.errors import UserError
 from app_framework.testing import UnsettledError
 from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
 
@@ -50,44 +51,57 @@ def read_goal(node, cube="plan", **query):
     return read(node, cube, measures=["goal"], **query)
 
 
-def replace_disk(distribution, node):
-    distribution.wipe(node)
-    distribution.advance("30s")
-    with connect(distribution.leader.url) as client:
-        client.cluster.deregister(node.name)
-    distribution.restart(node)
-    distribution.advance("2s")
+@both_forms
+def test_a_table_that_would_never_be_replicated_refuses_writes(start, copies):
+    nodes = a, b, _ = start(copies)
+    row = [{"region": "north", "goal": 1}]
+    post(b, "/database/branches", {"name": "own"})
+    post(b, "/database/tables/budgets/rows?branch=own", row)
+    for path, body in (
+        ("/cubes/plan/tables/budgets/rows", row),
+        ("/cubes/sales/tables/budgets/rows", row),
+        ("/cubes/sales/tables/budgets/delete", {"where": {"region": "east"}}),
+        ("/database/tables/budgets/rows", row),
+        ("/database/branches/own/fast-forward", {}),
+    ):
+        refused = b.client.post(path, json=body)
+        assert (refused.status_code, "`copies: all`" in refused.text) == (409, True), refused.text
+    with pytest.raises(UserError, match="never be replicated"):
+        a.run(a[AsyncCubes]["plan"].insert("budgets", row))
+    assert [*map(read_goal, nodes)] == [[[None]]] * 3
 
 
 @both_forms
-def test_writes_through_cubes_reach_all_nodes_and_local_ones_are_marked(distribution, start, copies):
-    nodes = a, b, c, d = start(copies, 4)
-    post(a, "/cubes/plan/tables/budgets/rows", [{"region": "north", "goal": 1}])
-    post(d, "/cubes/sales/tables/budgets/rows", [{"region": "south", "goal": 20}, {"region": "east", "goal": 9}])
-    c.run(c[AsyncCubes]["plan"].insert("budgets", [{"region": "west", "goal": 300}]))
-    assert post(b, "/cubes/sales/tables/budgets/delete", {"where": {"region": "east"}})["rows"] == 1
-    assert [*map(read_goal, nodes)] == [[[321]]] * 4
+def test_writes_to_a_branch_reach_all_nodes_and_the_rows_of_a_feed_are_marked(distribution, start, tmp_path, copies):
+    (tmp_path / "incoming").mkdir()
+    feed = {"feeds.goals": {"table": "budgets", "directory": str(tmp_path / "incoming")}}
+    nodes = a, b, c, d = start(copies, {"a": {}, "b": feed, "c": {}, "d": {}})
+    post(a, "/cubes/plan/branches", {"name": "x"})
+    post(a, "/cubes/plan/tables/budgets/rows?branch=x", [{"region": "north", "goal": 1}])
+    post(d, "/cubes/sales/tables/budgets/rows?branch=x", [{"region": "south", "goal": 20}, {"region": "east"}])
+    c.run(c[AsyncCubes]["plan"].insert("budgets", [{"region": "west", "goal": 300}], branch="x"))
+    assert post(b, "/cubes/sales/tables/budgets/delete?branch=x", {"where": {"region": "east"}})["rows"] == 1
+    assert [read_goal(each, branch="x") for each in nodes] == [[[321]]] * 4
 
-    post(b, "/database/tables/budgets/rows", [{"region": "north", "goal": 2}])
-    assert read_goal(b) == "differs"
+    assert b.client.post("/database/tables/budgets/rows", json=[{"region": "north"}]).status_code == 409
+    (tmp_path / "monday.csv").write_text("region,goal\nnorth,2\n")
+    (tmp_path / "monday.csv").rename(tmp_path / "incoming" / "monday.csv")
+    distribution.until(lambda: read_goal(b) == "differs", "30s")
     distribution.advance("1s")
     assert {*map(read_goal, nodes), *(read(each, levels=["budget"]) for each in nodes)} == {"differs"}
     assert (rows(a), post(a, "/cubes/plan/drillthrough", {})["partial"]) == (TOTAL, True)
     assert "Table 'budgets' differs between nodes" in summarize(a)
 
-    post(a, "/cubes/plan/tables/budgets/rows", [{"region": "north", "goal": 2}])
-    assert [*map(read_goal, nodes)] == [[[322]]] * 4
     distribution.kill(c)
-    refused = a.client.post("/cubes/plan/tables/budgets/rows", json=[{"region": "north", "goal": 3}])
-    assert (refused.status_code, "needs node 'c'" in refused.text, read_goal(a)) == (503, True, [[322]])
-    replace_disk(distribution, c)
-    assert read_goal(c) == "differs"
+    refused = a.client.post("/cubes/plan/tables/budgets/rows?branch=x", json=[{"region": "north", "goal": 3}])
+    assert (refused.status_code, "needs node 'c'" in refused.text) == (503, True)
 
 
 @both_forms
 @pytest.mark.parametrize("failure", ["kill", "hold", "restart"])
 def test_a_write_ends_within_seconds_if_a_node_fails_during_it(distribution, start, monkeypatch, copies, failure):
     a, _, c = start(copies)
+    post(a, "/cubes/plan/branches", {"name": "x"})
     commit, arrived = TableService._commit, []
 
     async def stall_on_c(service, write, timeout_s):
@@ -98,7 +112,7 @@ def test_a_write_ends_within_seconds_if_a_node_fails_during_it(distribution, sta
 
     def write():
         begun_s = time.monotonic()
-        response = a.client.post("/cubes/plan/tables/budgets/rows", json=[{"region": "north", "goal": 1}], timeout=200)
+        response = a.client.post("/cubes/plan/tables/budgets/rows?branch=x", json=[{"region": "north"}], timeout=200)
         return response.json()["code"], time.monotonic() - begun_s
 
     def fail():
@@ -125,13 +139,14 @@ def test_a_table_of_a_data_cube_takes_no_writes_through_another_cube(shop, start
 
 def test_readers_see_no_warning_while_writes_are_on_their_way(start):
     a, *_ = start("all")
+    post(a, "/cubes/plan/branches", {"name": "x"})
 
     async def run():
         cube, marks = a[AsyncCubes]["plan"], []
         for goal in range(3):
-            writes = asyncio.gather(*(cube.insert("budgets", [{"region": n, "goal": goal}]) for n in "xy"))
+            writes = asyncio.gather(*(cube.insert("budgets", [{"region": n, "goal": goal}], branch="x") for n in "xy"))
             while not writes.done():
-                marks.append((await cube.query(measures=["goal"])).partial)
+                marks.append((await cube.query(measures=["goal"], branch="x")).partial)
                 await asyncio.sleep(0.001)
             await writes
         return marks
@@ -144,12 +159,14 @@ def test_a_cube_with_several_fact_tables_writes_to_all_nodes(distribution, start
     nodes = a, b, _ = start("all")
     for cube in ("both", "alone"):
         post(a, f"/cubes/{cube}/branches", {"name": cube})
-        written = post(a, f"/cubes/{cube}/tables/budgets/rows", [{"region": "north", "goal": len(cube)}])
-        assert [read_goal(each, cube, **{"min-version": written["versions"]}) for each in nodes] == [[[len(cube)]]] * 3
-    assert read_goal(b, "both", branch="alone") == [[4]]
-    post(b, "/database/tables/budgets/rows", [{"region": "north", "goal": 2}])
+        written = post(a, f"/cubes/{cube}/tables/budgets/rows?branch={cube}", [{"region": "north", "goal": len(cube)}])
+        query = {"branch": cube, "min-version": written["versions"]}
+        assert [read_goal(each, cube, **query) for each in nodes] == [[[len(cube)]]] * 3
+        assert a.client.post(f"/cubes/{cube}/tables/budgets/rows", json=[{"region": "north"}]).status_code == 409
+    assert read_goal(b, "both", branch="alone") == [[5]]
+    post(b, "/database/tables/budgets/rows?branch=both", [{"region": "north", "goal": 2}])
     distribution.advance("1s")
-    assert {read_goal(each, cube) for each in nodes for cube in ("both", "alone")} == {"differs"}
+    assert {read_goal(each, cube, branch="both") for each in nodes for cube in ("both", "alone")} == {"differs"}
 
 
 @pytest.mark.parametrize("copies", [1, "all"])
@@ -192,7 +209,7 @@ def test_an_old_disk_undoes_nothing_of_a_branch_silently(distribution, start, co
     for _ in range(2):
         distribution.restart(b)
         assert [read(each, branch="plan") for each in (a, b)] == expected
-    post(a, "/cubes/plan/tables/budgets/rows", [{"region": "north", "goal": 1}])  # the node reports its rows again
+    post(a, "/cubes/plan/branches", {"name": "other"})  # the node reports its rows again
     distribution.advance("2s")
     assert [read(each, branch="plan") for each in (a, b)] == expected
     assert "Branches are missing or outdated on b" in summarize(a)
@@ -226,8 +243,9 @@ def test_every_result_without_a_warning_has_all_acknowledged_writes(distribution
         elif action == 2 and send(f"{orders}/delete?branch=plan", json={"where": {"id": key}}).is_success:
             amounts.pop(key, None)
         elif action in (3, 4):
-            post(node, "/cubes/plan/tables/budgets/rows", [{"region": str(key % 3), "goal": step}])
-            goals[key % 3] = step
+            goal = [{"region": str(key % 3), "goal": step}]
+            if send("/cubes/plan/tables/budgets/rows?branch=plan", json=goal).is_success:
+                goals[key % 3] = step
         elif action == 5:
             disks.setdefault(node, distribution.snapshot(node))
         elif action > 5:
@@ -238,5 +256,7 @@ def test_every_result_without_a_warning_has_all_acknowledged_writes(distribution
                 distribution.restart(node)
         right = [[sum(amounts.values()), len(amounts)]], [[sum(goals.values()) if goals else None]]
         for each in nodes:
-            for answer, expected in zip((read(each, branch="plan"), read_goal(each)), right, strict=True):
+            for answer, expected in zip(
+                (read(each, branch="plan"), read_goal(each, branch="plan")), right, strict=True
+            ):
                 assert answer == expected or (has_lost and isinstance(answer, str)), (step, each.name)

@@ -48,6 +48,7 @@ def test_values_of_all_types_are_stored_and_deleted_as_without_a_log(tmp_path, m
     shorten_logs(monkeypatch, entries=4)
     settings, names = configure("a", ["events", "plain"]), {f"Value {at}": kind for at, kind in enumerate(VALUES)}
     del settings["distribution"]["placement"]["plain"], settings["database"]["tables"]["plain"]["key"]
+    settings["distribution"]["local-tables"] = ["plain"]
     for table in settings["database"]["tables"].values():
         table["columns"] |= names
     row = {"amount": 1, **{name: VALUES[kind] for name, kind in names.items()}}

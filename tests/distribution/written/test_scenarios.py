@@ -83,7 +83,7 @@ def test_a_write_to_a_scenario_that_would_stay_on_one_node_is_refused(distributi
         assert [read_total(node.client, table, branch=branch) for node in nodes] == [total] * 3
     create(a, "visits", follow=True)
     write(b.client, row, "events", params={"branch": "visits"})
-    assert "'events', which has no log" in a.client.post("/database/branches/visits/fast-forward", json={}).text
+    assert "never be replicated" in a.client.post("/database/branches/visits/fast-forward", json={}).text
 
 
 def test_a_following_scenario_is_approved_beside_a_table_that_no_log_could_freeze(start):

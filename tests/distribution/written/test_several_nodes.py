@@ -89,9 +89,12 @@ def test_a_node_with_a_stricter_model_stays_behind_until_the_rows_fit(start, res
 def test_existing_rows_begin_the_log_and_a_node_with_others_keeps_them(start, restart, distribution):
     before = configure()
     del before["distribution"]["placement"]["plans"]
-    a, b, c = nodes = start(before)
-    write(a.client, [{"id": 1, "amount": 1}])
+    local = {**before, "distribution": {**before["distribution"], "local-tables": ["plans"]}}
+    a, b, c = nodes = start(local)
+    for node in nodes:
+        write(node.client, [{"id": 1, "amount": 1}])
     c.client.post("/database/tables/plans/rows", json=[{"id": 9, "amount": 9000}]).raise_for_status()
+    restart(before, b)
     restart(configure(), a)
     write(a.client, [{"id": 2, "amount": 20}])
     assert send(b.client, [{"id": 4, "amount": 4000}]).status_code == 409
@@ -100,7 +103,7 @@ def test_existing_rows_begin_the_log_and_a_node_with_others_keeps_them(start, re
     write(c.client, [{"id": 3, "amount": 300}])
     distribution.until(lambda: read_totals(nodes) == [321] * 3, "10s")
     assert "Node 'c' cannot follow table 'plans': it has rows that" in a.client.get("/api/cluster").text
-    restart(before, c)
+    restart(local, c)
     assert c.client.post("/database/tables/plans/delete", json={"where": {}}).json()["rows"] == 2
     restart(configure(), c)
     distribution.until(lambda: a.client.get("/api/cluster").json()["health"] == "healthy", "10s")

@@ -228,7 +228,7 @@ def placed(couriers):
     with start_without_refused(couriers, start) as subject:  # the facts follow their source, and take no writes
         yield (
             subject,
-            partial(subject.write, "/cubes/shipping/tables/services/rows", [{"service": "bike", "speed": "new"}]),
+            partial(subject.put_rows, "shipping", "services", [{"service": "bike", "speed": "new"}]),
         )
 
 

@@ -21,7 +21,7 @@ from fastapi import APIRouter
 
 from app_framework import Application, Autowired, component
 from app_framework.client import AsyncCubes
-from app_framework.database import Database
+from app_framework.database import Database, Insert
 from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
@@ -84,7 +84,20 @@ class Subject:
         self.settle()
 
     def put_items(self, state, branch="master"):
-        self.write(f"/cubes/sales/tables/items/rows?branch={branch}", list_items(state))
+        self.put_rows("sales", "items", list_items(state), branch)
+
+    def put_rows(self, cube, table, rows, branch="master"):
+        """Write rows. Beside a placement, master of another table changes only as a source does it on each node."""
+
+        async def copy(database):
+            await core_of(database).submit_copy([Insert(table, rows)]).wait()
+
+        if branch == "master" and any(table in core_of(each).writer.unreplicated for _, each in self.databases):
+            for run, database in self.databases:
+                run(copy(database))
+            self.settle()
+        else:
+            self.write(f"/cubes/{cube}/tables/{table}/rows?branch={branch}", rows)
 
     def load(self):
         """Give the cube its shops, an old version, its present items, and the branch `trial`."""
