@@ -16,6 +16,7 @@ class Feature(StrEnum):
     """A feature of a node. Nodes send the values to each other, so they never change."""
 
     DOCUMENTS = "documents"  # it can have document databases and keyed tables
+    WRITE_RECEIPTS = "write-receipts"  # its document databases recognise a write that is sent again
 
 
 OF_STARTERS = frozenset({Feature.DOCUMENTS})

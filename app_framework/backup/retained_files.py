@@ -48,4 +48,4 @@ def _copy_documents(source: sqlite3.Connection, target: sqlite3.Connection) -> d
     counts = dict(source.execute("SELECT name, documents FROM collections WHERE documents > 0"))
     source.backup(target)
     target.execute("PRAGMA journal_mode=DELETE")
-    return {"documents": sum(counts.values()), "collections": counts, "replicationFactor": 1}
+    return {"documents": sum(counts.values()), "collections": counts, "replicationFactor": None}  # the default

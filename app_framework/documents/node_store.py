@@ -19,7 +19,7 @@ PHASE = 910
 
 
 class NodeDocumentStore(DocumentStore):
-    """Reads and writes the databases of the cluster from inside a node. Those of this node are used directly.
+    """Reads and writes the databases of the cluster from inside a node. The first member that responds serves it.
 
     Args:
         databases: the databases of this node.
@@ -34,7 +34,7 @@ class NodeDocumentStore(DocumentStore):
         self._declared = frozenset(declared)
         self._messenger = messenger
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._prepare(self._connect_here, self._run_here, next(iter(declared)) if len(declared) == 1 else "", 0)
+        self._prepare(self._connect_here, self._run_here, next(iter(declared)) if len(declared) == 1 else "", None)
 
     def open(self) -> None:
         """Use the running event loop from now on, also for threads."""

@@ -84,6 +84,7 @@ class DatabaseSupervisor:
             watching_since_s=since_s,
             now_s=self._clock.monotonic_s(),
             rules=self._rules,
+            databases_max=self._databases.limits.databases_max,
         )
         for proposal in proposals:
             if await self._databases.registry.decide(proposal, term):

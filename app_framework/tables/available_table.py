@@ -197,7 +197,7 @@ class AvailableTables(ForwardingEngine):
         removed = 0
         after = LAST_REQUEST
         while keys := await asyncio.to_thread(_list_keys_after, database.file, after):
-            await database.write([_change(key, None) for key in keys])
+            await database.write([_change(key, None) for key in keys], replicas=0)
             removed = removed + len(keys)
             after = keys[-1]
         if not await self._is_copied(record, database, database.file.end):

@@ -16,6 +16,9 @@ QUICK = (
     "--management.endpoints.web.exposure.include=*",
 )
 """Short times for the supervisor, and all actuator endpoints."""
+HERE = {"X-No-Forward": "1"}
+ALONE = {**HERE, "X-Wait-Replicas": "0"}
+"""The headers of a write that one member executes and acknowledges by itself."""
 
 
 def create(node: ClusterNode, name: str, **options: Any) -> dict[str, Any]:
@@ -41,7 +44,7 @@ def get(node: ClusterNode, path: str, *, here: bool = True) -> dict[str, Any] | 
         here: whether only this node may respond.
     """
     database, _, id_ = path.partition("/")
-    headers = {"X-No-Forward": "1"} if here else {}
+    headers = HERE if here else {}
     try:
         answer = node.get(f"/databases/{database}/docs/{id_}", headers=headers)
     except httpx.TimeoutException:  # a busy machine

@@ -6,8 +6,10 @@ import json
 import os
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,7 @@ import pytest
 
 from app_framework.client import AllNodesDownError, DocumentConflictError, DocumentStore, ReplicationTimeoutError
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
+from tests.acceptance.documents import HERE, until_there
 
 pytestmark = pytest.mark.acceptance
 
@@ -86,7 +89,10 @@ def test_any_node_is_enough_and_a_later_run_knows_the_others(nodes: Cluster, tmp
     cache = tmp_path / "cache"
     with DocumentStore([NOBODY, nodes["node3"].url], "Spade", cache_folder=tmp_path / "other") as store:
         write(store, "users/1", Name="Ada")
-    until(lambda: nodes["node2"].get("/databases/Spade/docs/users/1").status_code == 200, "the other copy has it")
+    until(
+        lambda: nodes["node2"].get("/databases/Spade/docs/users/1", headers=HERE).status_code == 200,
+        "the other copy has it",
+    )
     url = nodes["node1"].url
     assert run_client(url, cache).stdout == "Ada\n"
     nodes["node1"].kill_machine()
@@ -108,7 +114,10 @@ def test_a_client_leaves_a_failed_node_within_a_second(nodes: Cluster, tmp_path:
     with DocumentStore([node.url for node in nodes.alive], "Spade", cache_folder=tmp_path / "cache") as store:
         write(store, "users/1", Name="Ada")
         preferred = nodes[ordered(nodes["node1"], "Spade")[0]]
-        until(lambda: all(node.get("/databases/Spade/docs/users/1").is_success for node in nodes.alive), "all have it")
+        until(
+            lambda: all(node.get("/databases/Spade/docs/users/1", headers=HERE).is_success for node in nodes.alive),
+            "all have it",
+        )
         preferred.kill_machine() if how == "kill" else preferred.pause()
         assert write(store, "users/2", Name="Bo") < FAILOVER_S
         assert read(store, "users/1") == {"Name": "Ada"}
@@ -120,8 +129,7 @@ def test_a_client_leaves_a_failed_node_within_a_second(nodes: Cluster, tmp_path:
             preferred.resume()
         # A node that was paused responds with what it has, until it hears of the changes that it missed.
         until(lambda: serves(preferred, "Spade"), "it answers itself", nodes.describe)
-        until(lambda: preferred.get("/databases/Spade/docs/users/2").is_success, "it catches up", nodes.describe)
-        assert preferred.get("/databases/Spade/docs/users/2").json()["Name"] == "Bo"
+        until_there(nodes, preferred, "Spade/users/2", {"Name": "Bo"})
         assert ordered(others[0], "Spade")[-1] == preferred.name, "it comes back as the last one"
 
         def is_known() -> bool:
@@ -130,6 +138,42 @@ def test_a_client_leaves_a_failed_node_within_a_second(nodes: Cluster, tmp_path:
             return bool(known["members"][0] == nodes[ordered(others[0], "Spade")[0]].url)
 
         until(is_known, "the client knows the new order", nodes.describe)
+
+
+def test_writes_through_another_member_count_once_while_the_first_one_is_frozen(nodes: Cluster) -> None:
+    """Wherever it is in the middle of a write. Each client creates documents, and counts in one of its own."""
+    create(nodes, "Spade", "node1", "node2", "node3")
+    created: list[str] = []
+    is_over = threading.Event()
+
+    def count(node: ClusterNode, path: str) -> None:
+        tag = node.put(path, {}).raise_for_status().headers["etag"]
+        while not is_over.is_set():
+            created.append(node.post("/databases/Spade/docs/orders/", {}).raise_for_status().json()["@id"])
+            tag = node.put(path, {"n": len(created)}, headers={"If-Match": tag}).raise_for_status().headers["etag"]
+
+    with ThreadPoolExecutor(8) as clients:
+        counting = [
+            clients.submit(count, nodes[f"node{2 + number % 2}"], f"/databases/Spade/docs/counters/{number}")
+            for number in range(8)
+        ]
+        try:
+            for step in (nodes["node1"].pause, nodes["node1"].resume, is_over.set):
+                goal = len(created) + 50
+                until(lambda goal=goal: len(created) > goal or any(map(Future.done, counting)), "further writes")
+                step()
+        finally:
+            is_over.set()
+        for client in counting:
+            client.result()
+
+    def has_each_once(node: ClusterNode) -> bool:
+        query = {"collection": "Orders", "limit": 10_000}
+        found = node.post("/databases/Spade/query?consistency=stale", query).json()["results"]
+        conflicts = node.get("/databases/Spade/conflicts?consistency=stale").json()
+        return sorted(each["@metadata"]["@id"] for each in found) == sorted(created) and not conflicts
+
+    until(lambda: all(map(has_each_once, nodes.alive)), "every write is there once", nodes.describe)
 
 
 def test_a_client_goes_on_at_its_side_of_a_split(nodes: Cluster, tmp_path: Path) -> None:
@@ -145,7 +189,7 @@ def test_a_client_goes_on_at_its_side_of_a_split(nodes: Cluster, tmp_path: Path)
 
         def save(target: DocumentStore, side: str) -> None:
             for name in names:
-                with target.session(name) as session:
+                with target.session(name, optimistic_concurrency=False) as session:
                     session.store({"side": side}, "users/1")
                     session.store({"side": side}, f"users/{side}")
                     session.save_changes()
@@ -163,7 +207,7 @@ def test_a_client_goes_on_at_its_side_of_a_split(nodes: Cluster, tmp_path: Path)
             for name in names:
                 for id_ in ("users/before", "users/theirs", "users/mine"):
                     path = f"/databases/{name}/docs/{id_}"
-                    until(lambda node=node, path=path: node.get(path).is_success, path, nodes.describe)  # type: ignore[misc]
+                    until(lambda node=node, path=path: node.get(path, headers=HERE).is_success, path, nodes.describe)  # type: ignore[misc]
         with store.session("Spade") as session:
             with pytest.raises(DocumentConflictError) as caught:
                 session.load("users/1")
@@ -184,7 +228,7 @@ def test_a_write_waits_for_as_many_copies_as_wanted(nodes: Cluster, tmp_path: Pa
         write(store, "users/1", Name="Ada")
         assert nodes["node2"].get("/databases/Spade/docs/users/1", headers={"X-No-Forward": "1"}).is_success
         nodes["node2"].kill_machine()
-        with store.session(optimistic_concurrency=True) as session:
+        with store.session() as session:
             user = {"Name": "Bo"}
             session.store(user, "users/2")
             with pytest.raises(ReplicationTimeoutError) as caught:
@@ -199,7 +243,11 @@ def test_a_write_waits_for_as_many_copies_as_wanted(nodes: Cluster, tmp_path: Pa
                 assert session.save_changes(wait_s=10) == 1
         nodes["node2"].start().ready()
         path = "/databases/Spade/docs/users/2"
-        until(lambda: nodes["node2"].get(path).json().get("Name") == "Cy", "it has everything", nodes.describe)
+        until(
+            lambda: nodes["node2"].get(path, headers=HERE).json().get("Name") == "Cy",
+            "it has everything",
+            nodes.describe,
+        )
 
 
 def test_a_paused_node_does_not_execute_what_its_clients_have_given_up(tmp_path: Path) -> None:

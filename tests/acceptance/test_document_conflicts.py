@@ -12,7 +12,7 @@ from playwright.sync_api import expect, sync_playwright
 
 from app_framework.documents import ChangeVector
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
-from tests.acceptance.documents import create, get, put, until_members, until_there
+from tests.acceptance.documents import ALONE, HERE, create, get, put, until_members, until_there
 from tests.chromium import FLAGS, PATH, needs_chromium
 
 pytestmark = pytest.mark.acceptance
@@ -78,13 +78,13 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def change(node: ClusterNode, documents: dict[str, dict[str, Any] | None]) -> None:
     """Write documents, and delete those that are None."""
     changes = [{"id": id_, **({"document": new} if new else {"delete": True})} for id_, new in documents.items()]
-    answer = node.post("/databases/Game/docs", changes)
+    answer = node.post("/databases/Game/docs", changes, headers=ALONE)
     assert answer.is_success, answer.text
 
 
 def conflicts(node: ClusterNode) -> dict[str, dict[str, Any]]:
     """Return the open conflicts as a node lists them, by id."""
-    return {each["id"]: each for each in node.get("/databases/Game/conflicts").json()}
+    return {each["id"]: each for each in node.get("/databases/Game/conflicts", headers=HERE).json()}
 
 
 def test_each_collection_has_its_own_strategy(pair: Cluster) -> None:
@@ -118,7 +118,7 @@ def test_change_vectors_and_not_clocks_tell_which_version_is_newer(pair: Cluster
     a, b = pair.nodes.values()
     assert put(a, "Game/songs/1", {"Verse": 1}, **{"X-Wait-Replicas": "1"}).is_success
     first = b.get("/databases/Game/docs/songs/1").json()["@metadata"]
-    assert put(b, "Game/songs/1", {"Verse": 2}).is_success
+    assert put(b, "Game/songs/1", {"Verse": 2}, **HERE).is_success
     until_there(pair, a, "Game/songs/1", {"Verse": 2})
     second = a.get("/databases/Game/docs/songs/1").json()["@metadata"]
     assert second["@last-modified"] < first["@last-modified"]

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from tests.acceptance.cluster import Cluster, cluster, until
-from tests.acceptance.documents import QUICK, create, until_members
+from tests.acceptance.documents import HERE, QUICK, create, until_members
 
 pytestmark = pytest.mark.acceptance
 
@@ -69,7 +69,9 @@ def test_every_number_has_one_winner_while_nodes_die(tmp_path: Path) -> None:
             for number, client in won:
                 path = f"/databases/Spade/docs/numbers/{number}"
                 until(
-                    lambda path=path, node=node, client=client: node.get(path).json().get("Client") == client,  # type: ignore[misc]
+                    lambda path=path, node=node, client=client: (
+                        node.get(path, headers=HERE).json().get("Client") == client
+                    ),  # type: ignore[misc]
                     f"{path} is on {node.name}",
                     nodes.describe,
                 )

@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import expect, sync_playwright
 
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
+from tests.acceptance.documents import ALONE, HERE
 from tests.chromium import FLAGS, PATH, needs_chromium
 
 pytestmark = pytest.mark.acceptance
@@ -72,9 +73,9 @@ def conflict(nodes: Cluster, on_a: object, on_b: object) -> None:
 def change(node: ClusterNode, document: object) -> None:
     """Write or delete the document."""
     if document is None:
-        assert httpx.delete(node.url + USER, timeout=30).is_success
+        assert httpx.delete(node.url + USER, headers=ALONE, timeout=30).is_success
     else:
-        put(node, USER, document)
+        put(node, USER, document, **ALONE)
 
 
 def names(node: ClusterNode) -> list[object]:
@@ -90,7 +91,7 @@ def is_serving(node: ClusterNode) -> bool:
 
 def in_step(nodes: Cluster) -> bool:
     """Return whether both copies have the same versions."""
-    answers = [node.get(USER) for node in nodes.alive]
+    answers = [node.get(USER, headers=HERE) for node in nodes.alive]
     return len({answer.headers.get("etag", answer.status_code) for answer in answers}) == 1 and all(
         not link["lag"] and not link["trouble"]
         for node in nodes.alive
@@ -112,9 +113,7 @@ def test_a_database_grows_to_a_second_node(nodes: Cluster) -> None:
     assert b.get("/databases").json() == []
     assert a.post("/api/cluster/register", {"url": b.url}).status_code == 200
     until(lambda: tags(b) == {"node-a": "A", "node-b": "B"}, "the tag B", nodes.describe)
-    until(lambda: status(b, "Spade") == "Offline", "Spade is known on node-b", nodes.describe)
-
-    assert a.post("/databases/Spade/nodes", {"node": "B"}).status_code == 200
+    assert a.post("/databases/Spade/nodes", {"node": "B"}).status_code == 200, "also if the cluster was quicker"
     until(lambda: status(b, "Spade") == "Online", "Spade is online on node-b", nodes.describe)
     took_s = until(lambda: names(b) == ["Oren", "Eini"], "the documents on node-b", nodes.describe)
     assert took_s < 2
@@ -133,6 +132,7 @@ def test_in_the_browser(nodes: Cluster) -> None:
         page = browser.new_page()
         page.goto(f"{a.url}/studio/databases")
         page.get_by_label("Name").fill("Spade")
+        page.get_by_label("Copies").fill("1")
         page.get_by_role("button", name="Create").click()
         page.get_by_role("link", name="Spade").click()
         page.get_by_role("link", name="New document").click()
@@ -162,9 +162,13 @@ def test_in_the_browser(nodes: Cluster) -> None:
 def test_a_conflict_shows_all_versions_until_somebody_decides(nodes: Cluster) -> None:
     a, b = both(nodes)
     conflict(nodes, {"Name": "John"}, {"Name": "Doe"})
-    until(lambda: a.get(USER).status_code == b.get(USER).status_code == 409, "the conflict", nodes.describe)
+    until(
+        lambda: a.get(USER, headers=HERE).status_code == b.get(USER, headers=HERE).status_code == 409,
+        "the conflict",
+        nodes.describe,
+    )
     for node in (a, b):
-        entry = node.get(USER).json()
+        entry = node.get(USER, headers=HERE).json()
         assert [each["document"]["Name"] for each in entry["versions"]] == ["John", "Doe", "Oren"]
         assert [each["node"] for each in entry["versions"][:2]] == ["node-a", "node-b"]
         assert all(each["changeVector"] for each in entry["versions"])
@@ -189,7 +193,7 @@ def test_the_latest_change_wins_if_the_settings_say_so(nodes: Cluster) -> None:
     until(lambda: a.get(USER).json().get("Name") == "Doe", "the later version on node-a", nodes.describe)
     until(lambda: in_step(nodes), "equal copies", nodes.describe)
     for node in (a, b):
-        revisions = node.get("/databases/Spade/revisions?id=users/1").json()
+        revisions = node.get("/databases/Spade/revisions?id=users/1", headers=HERE).json()
         assert ({"Name": "John"}, ["Conflicted"]) in [(each["document"], each["flags"]) for each in revisions]
 
 

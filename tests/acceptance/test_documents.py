@@ -17,7 +17,7 @@ import pytest
 
 from app_framework.client import DocumentStore
 from tests.acceptance.cluster import DEADLINE_S, Cluster, ClusterNode, cluster, until
-from tests.acceptance.documents import QUICK, create, get, put, topology, until_members, until_there
+from tests.acceptance.documents import ALONE, HERE, QUICK, create, get, put, topology, until_members, until_there
 from tests.acceptance.processes import af
 from tests.acceptance.trouble import SmallDisk
 from tests.client.documents.network import Network
@@ -40,11 +40,9 @@ def test_a_database_on_two_nodes_goes_on_without_the_founder(tmp_path: Path) -> 
         assert put(a, "Spade/users/1", {"Name": "Ada"}).status_code == 201
         b = nodes.start("b", "--peer", a.url, *QUICK).ready()
         nodes.until_agreed(2, members=2)
-        until(lambda: [each["status"] for each in b.get("/databases").json()] == ["Offline"], "b knows Spade")
-        assert a.post("/databases/Spade/nodes", {"node": "b"}).is_success
         until_members(nodes, a, "Spade", "a", "b")
         until_there(nodes, b, "Spade/users/1", {"Name": "Ada"})
-        assert put(b, "Spade/users/1", {"Name": "Ann"}).json()["@change-vector"].startswith("A:1-")
+        assert put(b, "Spade/users/1", {"Name": "Ann"}, **HERE).json()["@change-vector"].startswith("A:1-")
         until_there(nodes, a, "Spade/users/1", {"Name": "Ann"})
 
         a.kill_machine()
@@ -105,11 +103,11 @@ def test_a_hundred_quick_edits_are_one_change_for_the_others_and_a_hundred_revis
         before = followed(b, name)
         b.pause(servers=False)
         for number in range(100):
-            assert put(a, f"{name}/users/1", {"Number": number}).is_success
+            assert put(a, f"{name}/users/1", {"Number": number}, **ALONE).is_success
         b.resume(servers=False)
         until_there(trio, b, f"{name}/users/1", {"Number": 99})
         assert followed(b, name) - before == 1
-    revisions = [node.get("/databases/Kept/revisions?id=users/1&limit=200").json() for node in (a, b)]
+    revisions = [node.get("/databases/Kept/revisions?id=users/1&limit=200", headers=HERE).json() for node in (a, b)]
     assert len(revisions[0]) == 100
     assert revisions[0] == revisions[1]
 
@@ -134,7 +132,7 @@ def test_nobody_sees_half_a_transfer(trio: Cluster, revisions: int) -> None:
 
     def observe() -> None:
         while not over.is_set():
-            answer = b.post(f"/databases/{bank}/query", {"collection": "Accounts"}).json()
+            answer = b.post(f"/databases/{bank}/query", {"collection": "Accounts"}, headers=HERE).json()
             seen.add(sum(each["Money"] for each in answer["results"]))
 
     observer = threading.Thread(target=observe)
@@ -146,7 +144,7 @@ def test_nobody_sees_half_a_transfer(trio: Cluster, revisions: int) -> None:
     over.set()
     observer.join()
     assert seen == {200}
-    assert len(b.get(f"/databases/{bank}/revisions?id=accounts/you").json()) == revisions
+    assert len(b.get(f"/databases/{bank}/revisions?id=accounts/you", headers=HERE).json()) == revisions
 
 
 @acceptance
@@ -156,10 +154,10 @@ def test_two_carts_become_one_with_the_same_bytes_on_both_nodes(trio: Cluster) -
     create(a, "Shop", members=["node2", "node3"], settings={"conflicts": {"Carts": {"union": "Items"}}})
     assert put(a, "Shop/carts/1", {"Items": []}, **{"X-Wait-Replicas": "1"}).is_success
     b.pause(servers=False)
-    assert put(a, "Shop/carts/1", {"Name": "Oren Eini", "Items": CART}).is_success
+    assert put(a, "Shop/carts/1", {"Name": "Oren Eini", "Items": CART}, **ALONE).is_success
     a.pause(servers=False)
     b.resume(servers=False)
-    assert put(b, "Shop/carts/1", {"Name": "Oren Eini", "Items": OTHER_CART}).is_success
+    assert put(b, "Shop/carts/1", {"Name": "Oren Eini", "Items": OTHER_CART}, **ALONE).is_success
     a.resume(servers=False)
     merged = {"Name": "Oren Eini", "Items": [*CART, OTHER_CART[1]]}
     for node in (a, b):
@@ -176,7 +174,7 @@ def test_two_carts_become_one_with_the_same_bytes_on_both_nodes(trio: Cluster) -
     assert texts[0] == texts[1]
     taken = [followed(node, "Shop") for node in (a, b)]
     for node, other, path in ((a, b, "Shop/later/1"), (b, a, "Shop/later/2")):
-        assert put(node, path, {}).is_success
+        assert put(node, path, {}, **HERE).is_success
         until_there(trio, other, path, {})  # a resolution would have been sent before it
     assert [followed(node, "Shop") for node in (a, b)] == [count + 1 for count in taken]
 
@@ -238,7 +236,7 @@ def test_a_change_is_soon_on_the_other_node(trio: Cluster) -> None:
     over, lags, docs = threading.Event(), list[float](), "/databases/Quick/docs"
 
     def write_beside() -> None:
-        with httpx.Client(base_url=a.url) as client:
+        with httpx.Client(base_url=a.url, headers=ALONE) as client:
             for number in itertools.count():
                 if over.wait(0.005):
                     return
@@ -246,7 +244,7 @@ def test_a_change_is_soon_on_the_other_node(trio: Cluster) -> None:
 
     writer = threading.Thread(target=write_beside, daemon=True)
     writer.start()
-    with httpx.Client(base_url=a.url) as here, httpx.Client(base_url=b.url, headers={"X-No-Forward": "1"}) as there:
+    with httpx.Client(base_url=a.url, headers=ALONE) as here, httpx.Client(base_url=b.url, headers=HERE) as there:
         for number in range(200):
             assert here.put(f"{docs}/users/{number}", json={}).is_success
             began = time.monotonic()
@@ -380,7 +378,7 @@ def test_a_replacement_takes_the_place_of_a_node_that_does_not_return_in_time(tm
         create(a, "Spade", members=["node2", "node3"], dynamicDistribution=True)
         assert put(b, "Spade/users/1", {"Name": "Ada"}, **{"X-Wait-Replicas": "1"}).is_success
         b.pause(servers=False)
-        assert put(c, "Spade/users/2", {"Name": "only here"}).is_success
+        assert put(c, "Spade/users/2", {"Name": "only here"}, **ALONE).is_success
         c.kill_machine()
         b.resume(servers=False)
         until_members(nodes, a, "Spade", "node2", "node1")
@@ -475,7 +473,7 @@ def test_databases_go_on_after_the_recovery_of_the_cluster(tmp_path: Path) -> No
         create(a, "Spade", members=["a", "b"])
         assert put(a, "Spade/users/1", {}, **{"X-Wait-Replicas": "1"}).is_success
         b.kill_machine()
-        assert put(a, "Spade/users/2", {}).is_success
+        assert put(a, "Spade/users/2", {}, **ALONE).is_success
         a.kill_machine()
         done = af(b.folder, "cluster", "recover", "--data-dir", "data", "--yes-the-cluster-is=Cluster")
         assert done.code == 0, done.err

@@ -13,7 +13,7 @@ import httpx
 import pytest
 
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
-from tests.acceptance.documents import QUICK, create, until_members
+from tests.acceptance.documents import HERE, QUICK, create, until_members
 from tests.documents.http.receiver import Receiver, receiving
 
 pytestmark = pytest.mark.acceptance
@@ -37,7 +37,7 @@ class Writer(threading.Thread):
                 number += 1
                 batch = [{"id": f"orders/{number}-{each}", "document": {"Number": each}} for each in range(10)]
                 try:
-                    answer = node.post("/databases/Shop/docs", batch)
+                    answer = node.post("/databases/Shop/docs", batch, headers=HERE)
                 except (httpx.HTTPError, OSError):  # it was killed
                     continue
                 if answer.is_success:

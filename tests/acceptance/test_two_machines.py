@@ -105,7 +105,7 @@ def test_documents_reach_another_machine(tmp_path: Path, hosts: dict[str, str], 
             processes.append(subprocess.Popen(command, cwd=tmp_path, env=clean_environ(), stderr=subprocess.DEVNULL))
             until(lambda name=name: (tmp_path / f"{name}.json").exists(), f"{name} is ready")
         url, there = f"http://{address}:8080/databases", f"http://{other}:8080/databases"
-        assert "Spade" in ask(first, url, "-d", '{"name": "Spade"}')
+        assert "Spade" in ask(first, url, "-d", '{"name": "Spade", "replicationFactor": 1}')
         ask(first, f"{url}/Spade/docs/users/1", "-X", "PUT", "--data-binary", f"@{tmp_path / 'document.json'}")
         ask(first, f"{url}/Spade/docs/users/2", "-X", "PUT", "-d", '{"text": "a forwarded secret"}')
         until(lambda: "a forwarded secret" in ask(second, f"{there}/Spade/docs/users/2"), "the second node forwards")

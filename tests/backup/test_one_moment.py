@@ -81,7 +81,7 @@ def test_documents_and_values_of_a_backup_agree(tmp_path: Path, is_mixed: bool, 
             index = 0
             for number in itertools.count(1):
                 if is_mixed:
-                    await a["Bank"].write(set_balances(x=100 - number, y=101))
+                    await a["Bank"].write(set_balances(x=100 - number, y=101), replicas=0)
                 values = [CompareExchange("count", index, number), CompareExchange(f"receipts/{number}", 0, 1)]
                 moved = (
                     set_balances(y=100, z=100 + number) if is_mixed else set_balances(x=100 - number, z=100 + number)
@@ -129,7 +129,7 @@ async def test_a_backup_has_the_writes_that_another_replica_has_acknowledged(nod
         slow_down_replication(b, 20)
         chain = Chain(nodes.folder)
         for name, balance in (("Full", 1), ("Incremental", 2)):
-            await a["Bank"].write(set_balances(x=balance))
+            await a["Bank"].write(set_balances(x=balance), replicas=0)
             assert await chain.extend(b) == []
             await chain.restore(b, name)
             assert read_balances(b, name) == [balance, 100, 100]
@@ -147,7 +147,7 @@ def test_a_backup_names_the_replica_for_which_it_could_not_wait(tmp_path: Path, 
                 nodes.network.split(["a"])
             if trouble == "down":
                 nodes.inactive.add("a")
-            await a["Bank"].write(set_balances(x=1))
+            await a["Bank"].write(set_balances(x=1), replicas=0)
             chain = Chain(nodes.folder)
             assert await chain.extend(b) == ["may lack the last writes of node a, for which it could not wait"]
             (note,) = await chain.restore(b, "Restored")
@@ -164,7 +164,7 @@ async def test_a_backup_succeeds_while_a_transaction_waits_for_a_node_that_is_do
         await open_bank(a, b)
         nodes.network.split(["a"])
         nodes.inactive.add("a")
-        await a["Bank"].write(set_balances(x=90, y=110))
+        await a["Bank"].write(set_balances(x=90, y=110), replicas=0)
         await ClusterTransactions(a).execute("Bank", [], set_balances(y=90, z=120, new=0))
         chain = Chain(nodes.folder)
         assert len(await chain.extend(b)) == 2

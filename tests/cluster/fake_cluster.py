@@ -39,6 +39,7 @@ class FakeCluster:
         self.decided: list[Decision] = []
         self.listeners: list[tuple[FakeClusterNode, Callable[[ClusterView], None]]] = []
         self.outdated: set[str] = set()
+        self.without_receipts: set[str] = set()
 
     def node(self, node_id: str, url: str) -> FakeClusterNode:
         """Return a running node; the first one founds the cluster."""

@@ -40,7 +40,7 @@ def write(node: ApplicationNode, paths: list[str], value: str | None) -> None:
 
 
 def read(node: ApplicationNode, paths: list[str]) -> list[str | int]:
-    answers = map(node.client.get, paths)
+    answers = [node.client.get(f"{path}?consistency=stale" if "/docs/" in path else path) for path in paths]  # own copy
     return [each.json()["value"] if each.is_success else each.status_code for each in answers]
 
 

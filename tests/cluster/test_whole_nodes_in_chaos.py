@@ -125,7 +125,8 @@ class Clients:
 
     def read(self, node: ApplicationNode, key: str) -> int | None:
         """Return the step of a key; None for a document in conflict, which has all of its versions."""
-        answer = node.client.get(path_of(key))
+        own_copy = {"consistency": "stale"} if store_of(key) == "doc" else {}
+        answer = node.client.get(path_of(key), params=own_copy)
         if answer.status_code == 404:
             return DELETED if self.sent[key] == DELETED else 0
         return None if answer.status_code == 409 else answer.raise_for_status().json()["value"]

@@ -49,7 +49,7 @@ class Replicas:
 
         async def answered() -> Page:
             async with source.answer(target.pull()) as page:
-                return replace(page, items=list(page.items))
+                return replace(page, items=list(page.items), receipts=list(page.receipts or ()))
 
         return self.wait(answered())
 

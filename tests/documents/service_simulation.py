@@ -279,7 +279,7 @@ class ServiceSimulation:
         number = len(self.writes)
         self.writes[number] = key
         body = write({"ids": sorted({*numbers_in(database, key), number})})
-        await database.write([change_of(key, body)])
+        await database.write([change_of(key, body)], replicas=0)
         if replicas:
             await database.write([change_of(f"{key}-copy", body)], replicas=replicas, timeout_s=5)
         self.acknowledged.add(number)

@@ -45,7 +45,7 @@ class History(ServiceSimulation):
         self.a.living.wait(open_bank(a, b, c))
         self.network.hold("a", "b")
         self.network.hold("a", "c")
-        self.a.living.wait(a["Bank"].write(set_balances(x=90, y=110)))
+        self.a.living.wait(a["Bank"].write(set_balances(x=90, y=110), replicas=0))
         receipt = CompareExchange("receipt", 0, 1)
         self.a.living.wait(self.a.transactions.execute("Bank", [receipt], set_balances(y=90, z=120)))
         self.a.crash()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -74,13 +75,16 @@ def test_a_node_that_cannot_be_reached_is_left_for_the_next_one(nodes: DocumentC
     nodes["a"].http.put("/databases/Spade/docs/cut/1", json={"n": 1}).raise_for_status()
     until(lambda: nodes["b"].databases["Spade"].read("cut/1") is not None, "b has it")
     nodes.network.hold("a", "c")
+    active = nodes.members.members["a"]
     try:
         with nodes["c"].context[DocumentStore].session("Spade") as session:
             assert session.load("cut/1") == {"n": 1}
+            nodes.members.members["a"] = replace(active, status="INACTIVE")
             session.store({"n": 2}, "cut/2")
             session.save_changes()
         assert nodes["b"].databases["Spade"].read("cut/2") is not None
     finally:
+        nodes.members.members["a"] = active
         nodes.network.release("a", "c")
 
 

@@ -70,7 +70,8 @@ def find_refused(http: Any) -> set[str]:
     refused = set()
     for kind, path in PATHS.items():
         for number, value in enumerate(VALUES):
-            if (answer := http.get(path.format(number))).status_code == 503:
+            own_copy = {"consistency": "stale"} if kind == "documents" else {}
+            if (answer := http.get(path.format(number), params=own_copy)).status_code == 503:
                 refused.add(kind)
                 break
             assert answer.json().get("value") == value, answer.text[:300]

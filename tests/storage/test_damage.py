@@ -220,4 +220,5 @@ def test_a_damaged_replica_hands_over_the_changes_that_only_it_has(distribution:
     distribution.start(a, b)
     distribution.advance(15)
     assert any(folder_of(a).glob(f"documents/damaged/*/{file.name}"))
-    assert all(node.client.get(f"/databases/Shop/docs/{id_}").is_success for node in (a, b) for id_ in ("old", "new"))
+    own_copies = [f"/databases/Shop/docs/{id_}?consistency=stale" for id_ in ("old", "new")]
+    assert all(node.client.get(path).is_success for node in (a, b) for path in own_copies)

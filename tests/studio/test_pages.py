@@ -88,12 +88,13 @@ def test_the_first_writer_shares_a_view_on_a_secured_node(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-def test_views_with_one_copy_get_more(tmp_path: Path) -> None:
+@pytest.mark.parametrize("copies", [1, None])
+def test_views_with_one_copy_get_more(tmp_path: Path, copies: int | None) -> None:
     """The supervisor of the cluster places them as soon as there are other nodes."""
     runner = ContextRunner([*AUTO, DocumentsAutoConfiguration]).directory(tmp_path)
     with runner.properties({"server.enabled": False, "app.data-dir": tmp_path}).run() as context:
         client = Client(context)
-        assert client.post("/databases", json={"name": "Studio"}).json()["replicationFactor"] == 1
+        client.post("/databases", json={"name": "Studio", "replicationFactor": copies}).raise_for_status()
         databases = context[DocumentDatabases]
         views = SharedViews(lambda: databases)
         context.call(views.start())

@@ -67,6 +67,7 @@ def test_a_restore_keeps_a_value_that_was_put_just_before_it(tmp_path: Path) -> 
             await do(b, "put", "price", value=20)
             nodes.network.heal()
             await has_healed(nodes, 1)
+            await nodes.until(lambda: all(len(node.preferred_nodes("entries", 0)) == 2 for node in (a, b)))
             first = nodes.nodes[a.preferred_nodes("entries", a.record("entries").partition_of("price"))[0]]
             await asyncio.gather(do(first, "put", "price", value=30), first.restore("entries", node="a"))
             assert [await value(a, "price"), await value(b, "price")] == [30, 30]

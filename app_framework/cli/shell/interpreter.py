@@ -40,7 +40,7 @@ class ExitShellError(Exception):
 class ShellCommand:
     """One command of the shell."""
 
-    usage: str  # its words, with the arguments in capitals
+    usage: str  # its words, with the arguments in capitals, and optional ones in brackets
     help: str  # the line in the output of `help`
     run: Callable[[Shell, Sequence[str]], Lines]  # receives the arguments and yields the output
 
@@ -147,11 +147,13 @@ class Shell:
         yield as_json(found) if self._json else table(("DATABASE", "HERE", "NODES"), rows)
 
     def create_database(self, given: Sequence[str]) -> Lines:
-        """Execute `create database NAME COPIES`."""
-        name, copies = given
-        if not copies.isdecimal():
-            raise CommandError(f"{copies!r} is not a number of copies.", f"Write: create database {name} 1")
-        body = {"name": name, "replicationFactor": int(copies)}
+        """Execute `create database NAME [COPIES]`."""
+        name = given[0]
+        body: dict[str, object] = {"name": name}
+        if len(given) > 1:
+            if not given[1].isdecimal():
+                raise CommandError(f"{given[1]!r} is not a number of copies.", f"Write: create database {name}")
+            body["replicationFactor"] = int(given[1])
         created = self.client().post_json("/databases", body)
         yield as_json(created) if self._json else f"created: {created['name']} on {', '.join(created['members'])}"
         yield from self.use([name])
@@ -194,7 +196,7 @@ class Shell:
             return Documents(self.client(), self.table, json=self._json)
         names = [str(database["name"]) for database in self._known_databases()]
         if not names:
-            raise CommandError(f"There is no database {self.table!r}.", "Create one: create database NAME COPIES")
+            raise CommandError(f"There is no database {self.table!r}.", "Create one: create database NAME")
         near = did_you_mean(near_matches(self.table, names)) or f"There are {', '.join(names)}"
         raise CommandError(f"There is no database {self.table!r}.", f"{near}. Write: use {names[0]}")
 
@@ -293,7 +295,9 @@ COMMANDS = (
     ShellCommand("cluster deregister NODE", "remove a member, by URL or id", Shell.deregister),
     ShellCommand("cluster stop NODE", "stop a member's process, by URL or id", Shell.stop),
     ShellCommand("databases", "the document databases, and where they are", Shell.databases),
-    ShellCommand("create database NAME COPIES", "create one on COPIES nodes and use it", Shell.create_database),
+    ShellCommand(
+        "create database NAME [COPIES]", "create one on up to three nodes, or COPIES, and use it", Shell.create_database
+    ),
     ShellCommand("use NAME", f"the table or database of the next commands; {DEFAULT_TABLE} at first", Shell.use),
     ShellCommand("put KEY VALUE", "write an entry or document that must not exist", _bind_to_both("put")),
     ShellCommand("get KEY", "read an entry or document", _bind_to_both("get")),
@@ -350,9 +354,11 @@ def _find_command(words: Sequence[str]) -> tuple[ShellCommand, Sequence[str]]:
 
 
 def _check(command: ShellCommand, given: Sequence[str]) -> None:
-    if command.takes[-1:] != ("…",) and len(given) != len(command.takes):
+    required = [argument for argument in command.takes if not argument.startswith("[")]
+    if command.takes[-1:] != ("…",) and not len(required) <= len(given) <= len(command.takes):
+        expected = len(required) if len(given) < len(required) else len(command.takes)
         raise CommandError(
-            f"'{' '.join(command.words)}' takes {_count(len(command.takes))}, not {len(given)}.",
+            f"'{' '.join(command.words)}' takes {_count(expected)}, not {len(given)}.",
             f"Write: {command.usage}. Quote text that contains spaces.",
         )
 

@@ -91,8 +91,10 @@ class ConcurrencyError(UserError):
         return {"id": self.id, "expected": self.expected, "found": self.found}
 
     def __str__(self) -> str:
+        if not self.expected:
+            return f"document {self.id!r} exists already, at {self.found}; load it before you change or replace it"
         now = f"it is at {self.found} now" if self.found else "it no longer exists"
-        return f"document {self.id!r} was changed since it was read at {self.expected or 'no version'}: {now}"
+        return f"document {self.id!r} was changed since it was read at {self.expected}: {now}"
 
 
 class DocumentConflictError(UserError):

@@ -50,8 +50,8 @@ def error_of(place: str, problem: Mapping[str, Any], status: int = 0) -> UserErr
 async def already_written(access: DatabaseAccess, writes: Sequence[DocumentWrite]) -> list[str] | None:
     """Return the change vectors if all documents are as these changes make them, else None.
 
-    A node refuses a change that it expects on an older version. If an earlier attempt has stored the change, that is
-    no conflict with others.
+    A node without receipts of writes refuses a change that it expects on an older version. If an earlier attempt has
+    stored the change, that is no conflict with others.
     """
     vectors = []
     for write in writes:

@@ -40,6 +40,7 @@ class Tracked:
     metadata_before: Mapping[str, Any] = field(default_factory=dict)  # the metadata at the same time
     # The change vector that the document must still have when it is saved; None if users demand none.
     expected: str | None = None
+    replaces_any: bool = False  # whether the session has deleted the document by its id, without loading it
 
 
 class ProjectedDocument(dict[str, Any]):
@@ -71,7 +72,7 @@ class UnitOfWork:
         optimistic_concurrency: whether documents are written only if nobody has changed them since they were loaded.
     """
 
-    def __init__(self, *, optimistic_concurrency: bool = False) -> None:
+    def __init__(self, *, optimistic_concurrency: bool) -> None:
         self.optimistic_concurrency = optimistic_concurrency
         self._tracked: dict[str, Tracked] = {}
         self._by_object: dict[int, Tracked] = {}
@@ -134,15 +135,19 @@ class UnitOfWork:
             raise SessionError('a new dictionary needs an id or a collection: session.store(user, collection="Users")')
         id_ = str(id_ or new_id(name))
         document_of(entity)  # an object that cannot be stored is refused here, and not when everything is saved
+        replaces_any = self._deleted.get(id_) == ""
         vector = self._deleted.pop(id_, "") or self._conflicted.pop(id_, "")
         self._guards.pop(id_, None)
         if (replaced := self._tracked.pop(id_, None)) is not None:
             del self._by_object[id(replaced.entity)]
             vector = replaced.vector
+            replaces_any = replaced.replaces_any
+        if not vector and given.get(ID) == id_:  # it was read elsewhere, such as from a subscription
+            vector = str(given.get(VECTOR) or "")
         metadata = {name: value for name, value in given.items() if not name.startswith("@")}
         if name:
             metadata[COLLECTION] = name
-        self._add(Tracked(id_, entity, metadata, vector, expected=expected))
+        self._add(Tracked(id_, entity, metadata, vector, expected=expected, replaces_any=replaces_any))
         if has_id(type(entity)):
             _set_id(entity, id_)
         return id_
@@ -200,9 +205,8 @@ class UnitOfWork:
                 text = write({**fields, METADATA: own} if own else fields)
             except (TypeError, ValueError) as error:
                 raise DocumentTypeError(f"document {tracked.id!r} cannot be stored: {error}") from None
-            yield Pending(
-                DocumentWrite(tracked.id, text, self._expected(tracked.vector, tracked.expected)), tracked, fields, now
-            )
+            expected = tracked.expected if tracked.replaces_any else self._expected(tracked.vector, tracked.expected)
+            yield Pending(DocumentWrite(tracked.id, text, expected), tracked, fields, now)
 
     def _expected(self, vector: str, demanded: str | None) -> str | None:
         """Return the change vector with which a document is written."""
@@ -227,6 +231,7 @@ class UnitOfWork:
             tracked.metadata_before = dict(tracked.metadata)
             tracked.vector = vector
             tracked.expected = None
+            tracked.replaces_any = False
 
         self._patches = [patch for patch in self._patches if not any(change.write is patch for change in changes)]
 

@@ -1,20 +1,21 @@
 """Forwarding of requests for document databases to the nodes that have them, over HTTP.
 
 The response is streamed while it arrives. Credentials are passed on, and the other node checks them again. A write is
-sent to a second node only if the first one has certainly not received it.
+sent to a second node only if it is repeatable, or the first one has certainly not received it.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from starlette.requests import Request
+from starlette.datastructures import MutableHeaders
+from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Message
 
@@ -44,8 +45,10 @@ CONNECT_S = 2.0
 FAILOVER_TIMEOUT_S = 5.0
 """The time in which a node must begin to respond to a read while another one could serve it."""
 WRITE_S = 20.0
-"""The time in which a node must respond to a write that does not wait for other copies. Other requests have as much
+"""The time in which a node must respond to a write that names no time or number of copies. Other requests have as much
 time as the client's."""
+CHECK_S = 0.25
+"""The interval at which a waiting request checks whether its node is still active."""
 SILENCE_S = 60.0
 """The longest pause within a response. Streams of changes send something more often."""
 BUFFERED_BYTES_MAX = 1 << 20
@@ -75,7 +78,7 @@ class NodeUnavailableError(ServiceUnavailableError):
 
     code = "UNAVAILABLE"
     reason: str
-    may_try_another: bool  # whether the node has certainly not changed anything, and the whole body can be sent again
+    may_try_another: bool  # whether the whole body can be sent again, without the risk of a second execution
 
     def __str__(self) -> str:
         return self.reason
@@ -88,6 +91,7 @@ class OutgoingRequest:
     request: Request  # the request of the client
     beginning: bytes  # the received part of its body
     is_complete: bool  # whether that is the whole body
+    is_repeatable: bool = False  # whether it is a write that counts once, however many nodes receive it
 
     @property
     def is_safe(self) -> bool:
@@ -100,8 +104,15 @@ class OutgoingRequest:
         """The time in which a node must begin to respond while another one could do it; None without a limit."""
         if self.is_safe:
             return FAILOVER_TIMEOUT_S
-        waits = "x-wait-replicas" in self.request.headers or route_template(self.request.scope) == BATCH_ROUTE
+        waits = any(name in self.request.headers for name in ("x-wait-replicas", "x-wait-timeout"))
+        waits = waits or route_template(self.request.scope) == BATCH_ROUTE
         return WRITE_S if self.is_complete and not waits else None
+
+    def as_repeatable(self, headers: Mapping[str, str]) -> OutgoingRequest:
+        """Return the request with the headers by which nodes recognise a write that they have executed."""
+        scope = self.request.scope
+        MutableHeaders(scope=scope).update(headers)
+        return OutgoingRequest(Request(scope, self.request.receive), self.beginning, self.is_complete, True)
 
     def replay(self) -> Request:
         """Return the request with its whole body, for a handler of this node."""
@@ -138,23 +149,28 @@ class DatabaseForwarder:
                 return node.id
         return text
 
-    async def read(self, request: Request) -> OutgoingRequest:
+    async def read(self, request: Request, bytes_max: int = BUFFERED_BYTES_MAX) -> OutgoingRequest:
         """Read the beginning of a request's body, to be able to send it more than once."""
+        context: RequestContext = request.scope[REQUEST_CONTEXT]
         received = bytearray()
-        while len(received) <= BUFFERED_BYTES_MAX:
+        while len(received) <= bytes_max:
             message = await request.receive()
+            if message["type"] == "http.disconnect":  # a part of a batch must not count as the whole
+                raise ClientDisconnect
             received += message.get("body", b"")
             if not message.get("more_body", False):
                 return OutgoingRequest(request, bytes(received), is_complete=True)
+            context.extend()
         return OutgoingRequest(request, bytes(received), is_complete=False)
 
-    async def send(self, outgoing: OutgoingRequest, url: str, *, is_last: bool) -> Response:
+    async def send(self, outgoing: OutgoingRequest, url: str, *, is_last: bool, has_fallback: bool = False) -> Response:
         """Send a request to the node at a URL, and return its response, which is read while it is sent on.
 
         Args:
             outgoing: the request.
             url: the URL of the node.
             is_last: whether no other node could respond instead, so that this one gets more time.
+            has_fallback: whether this node could serve the request itself, if the other one cannot do that now.
 
         Raises:
             NodeUnavailableError: the node does not respond, or this one has another history than the majority.
@@ -166,18 +182,21 @@ class DatabaseForwarder:
         if (divergence := self.find().view().reason).startswith(DIVERGED):
             raise NodeUnavailableError(f"this node forwards nothing, because {divergence}", may_try_another=True)
         request = outgoing.request
+        may_repeat = outgoing.is_safe or outgoing.is_repeatable
         failover_timeout_s = None if outgoing.is_safe and is_last else outgoing.failover_timeout_s
         body = _ForwardedBody(outgoing)
-        url, client = self._client(url)
+        address, client = self._client(url)
         sent = client.build_request(
             request.method,
-            httpx.URL(url).copy_with(raw_path=_target(request)),
+            httpx.URL(address).copy_with(raw_path=_target(request)),
             headers=self._headers(outgoing),
             content=outgoing.beginning if outgoing.is_complete else body,
         )
         try:
             async with asyncio.timeout(failover_timeout_s):
                 sending = client.send(sent, stream=True)
+                if not is_last:
+                    sending = self._cancel_when_inactive(url, sending)
                 # A node that was paused must not find the request of a client that has left.
                 response = await (while_connected(request, sending) if outgoing.is_complete else sending)
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout) as error:
@@ -191,11 +210,31 @@ class DatabaseForwarder:
             reason = "it does not respond in time" if is_late else "it closed the connection"
             if not outgoing.is_safe:
                 reason += "; the change may be stored there"
-            raise NodeUnavailableError(reason, may_try_another=outgoing.is_safe and not body.is_begun) from None
+            raise NodeUnavailableError(reason, may_try_another=may_repeat and not body.is_begun) from None
         if response.status_code == 421 and outgoing.is_complete:
             await response.aclose()
             raise NodeUnavailableError("it does not have the database yet, or not any more", may_try_another=True)
+        # This node has accepted the credentials, which the other one may not know.
+        is_refused_there = response.status_code == 401 or (response.status_code == 503 and may_repeat)
+        if is_refused_there and has_fallback and outgoing.is_complete:
+            await response.aclose()
+            raise NodeUnavailableError(f"it responds with status {response.status_code}", may_try_another=True)
         return _stream_response(response)
+
+    async def _cancel_when_inactive(self, url: str, sending: Awaitable[httpx.Response]) -> httpx.Response:
+        """Return the response of a node. A frozen one keeps its connections open, so only its heartbeats show it.
+
+        Raises:
+            TimeoutError: the node is inactive.
+        """
+        task = asyncio.ensure_future(sending)
+        try:
+            while not (await asyncio.wait([task], timeout=CHECK_S))[0]:
+                if not any(node.url == url and node.status == "ACTIVE" for node in self.nodes().values()):
+                    raise TimeoutError
+            return task.result()
+        finally:
+            task.cancel()
 
     def _headers(self, outgoing: OutgoingRequest) -> list[tuple[str, str]]:
         request = outgoing.request

@@ -15,6 +15,7 @@ from app_framework._internal.files.disk import measure_with_logs
 from app_framework.backup.source import BackupContent, BackupSource
 from app_framework.cluster.store.majority import check_majority
 from app_framework.cluster.store.sqlite import LocalConsensusStore
+from app_framework.documents import defaults
 from app_framework.documents.backup.content import add_entries, check_documents, read_documents, write_documents
 from app_framework.documents.backup.moment import Moment, find_moment
 from app_framework.documents.databases import DocumentDatabases
@@ -96,7 +97,7 @@ class DocumentBackups(BackupSource):
         await self._databases.restore(
             name,
             make_file,
-            replication_factor=facts["replicationFactor"],
+            replication_factor=_count_copies(facts),
             settings=facts["settings"],
             is_dynamic=facts.get("isDynamic", "table" in facts),
         )
@@ -105,7 +106,7 @@ class DocumentBackups(BackupSource):
     @override
     async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
         # The supervisor places the missing copies on the nodes that join.
-        copies = facts["replicationFactor"]
+        copies = _count_copies(facts)
         await self._databases.registry.change(name, lambda record: replace(record, replication_factor=copies))
         return notes
 
@@ -153,6 +154,11 @@ class DocumentBackups(BackupSource):
     def _is_deleted(self, name: str) -> bool:
         record = self._databases.records.get(name)
         return record is None or record.is_deleted
+
+
+def _count_copies(facts: Mapping[str, Any]) -> int:
+    """Return the replication factor of a backup. One that was made from the file of a replica names none."""
+    return int(facts["replicationFactor"] or defaults.REPLICATION_FACTOR)
 
 
 def _list_warnings(moment: Moment, unreached: Sequence[str]) -> list[str]:

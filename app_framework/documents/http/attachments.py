@@ -18,7 +18,7 @@ from starlette.responses import Response
 
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseUnavailableError, UnknownAttachmentError
-from app_framework.documents.http.replica_routes import ReplicaRoute
+from app_framework.documents.http.replica_routes import RepeatableRoute
 from app_framework.documents.http.requests import (
     WRITE_HEADERS,
     Databases,
@@ -29,6 +29,7 @@ from app_framework.documents.http.requests import (
     wait_time_s,
     wanted_replicas,
 )
+from app_framework.documents.http.writes import find_receipt, write_changes
 from app_framework.documents.search.results import QUERY_THREADS
 from app_framework.documents.storage.attachments import Attachment, attachments_of, check_name
 from app_framework.documents.storage.database_file import Change
@@ -40,7 +41,7 @@ from app_framework.web.serving.disconnect import PulledResponse
 
 BINARY = "application/octet-stream"
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=RepeatableRoute)
 
 AttachmentName = Annotated[str, Path(description="The name of an attachment.")]
 DocumentId = Annotated[str, Query(alias="id", description="The id of the document.")]
@@ -57,16 +58,17 @@ async def write_attachment(
     """Add or replace an attachment of a document, which gets a new version. `Content-Type` is preserved."""
     found = databases[database]
     expected = expected_vector(request, found, id_)
-    replicas = wanted_replicas(request)
-    timeout_s = wait_time_s(request)
+    wanted_replicas(request)  # wrong headers are refused before the content is stored
+    wait_time_s(request)
     check_name(name)
-    is_new = name not in attachments_of(found.load(id_).metadata)
+    is_new = find_receipt(request, found) is None and name not in attachments_of(found.load(id_).metadata)
     content_type = request.headers.get("content-type", BINARY).strip()
     digest, size = await found.store_content(parts_of(request), size_max=found.limits.attachment_bytes_max)
     attachment = Attachment(name, digest, content_type if _CONTENT_TYPE.match(content_type) else BINARY, size)
-    found.load(id_)  # it may have got a conflict meanwhile
+    if find_receipt(request, found) is None:
+        found.load(id_)  # it may have got a conflict meanwhile
     change = Change(id_, None, expected=expected, attachment=(name, attachment))
-    (vector,) = await found.write([change], replicas=replicas, timeout_s=timeout_s)
+    ((_, vector),) = await write_changes(request, found, [change])
     document = {"@id": id_, "@change-vector": str(vector), "name": name, "hash": digest, "size": size}
     return json_response(document, 201 if is_new else 200, {"ETag": entity_tag(vector)})
 
@@ -78,9 +80,10 @@ async def delete_attachment(
 ) -> Response:
     """Remove an attachment from a document, which gets a new version."""
     found = databases[database]
-    _find_attachment(found, id_, name)
+    if find_receipt(request, found) is None:
+        _find_attachment(found, id_, name)
     change = Change(id_, None, expected=expected_vector(request, found, id_), attachment=(name, None))
-    (vector,) = await found.write([change], replicas=wanted_replicas(request), timeout_s=wait_time_s(request))
+    ((_, vector),) = await write_changes(request, found, [change])
     return json_response({"@id": id_, "@change-vector": str(vector)}, 200, {"ETag": entity_tag(vector)})
 
 

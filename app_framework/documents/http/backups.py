@@ -6,12 +6,12 @@ from fastapi import APIRouter
 from starlette.responses import Response
 
 from app_framework.backup.http.routes import BINARY, BackupRequest, Backups, send_backup
-from app_framework.documents.http.replica_routes import ReplicaRoute
+from app_framework.documents.http.replica_routes import AnyMemberRoute
 from app_framework.documents.http.requests import Name
 from app_framework.web.api_docs.openapi import BINARY as FILE, answers
 from app_framework.web.content.request_body import JsonBody
 
-router = APIRouter(tags=["backups"], route_class=ReplicaRoute)
+router = APIRouter(tags=["backups"], route_class=AnyMemberRoute)
 
 
 @router.post("/backups/databases/{database}")

@@ -19,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 from app_framework.documents.change_stream import DocumentChange, changes_after, check_position, position_of
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.http.replica_routes import ReplicaRoute
+from app_framework.documents.http.replica_routes import AnyMemberRoute
 from app_framework.documents.http.requests import Databases, Name
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.web.api_docs.openapi import answers
@@ -31,7 +31,7 @@ from app_framework.web.properties import ServerProperties
 IDLE_S = 10.0
 """The time after which a stream without changes sends its position, so that both sides notice a broken connection."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=AnyMemberRoute)
 
 
 EVENTS = {

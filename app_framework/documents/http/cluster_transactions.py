@@ -18,8 +18,9 @@ from starlette.responses import Response
 
 from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import CompareExchangeError
-from app_framework.documents.http.replica_routes import ReplicaRoute
+from app_framework.documents.http.replica_routes import RepeatableRoute
 from app_framework.documents.http.requests import Name, Written, text_response
+from app_framework.documents.http.writes import read_attempt
 from app_framework.documents.storage.batch import changes_of
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import TRANSACTION_SIZE_MAX, CompareExchange
@@ -31,7 +32,7 @@ from app_framework.web.errors import InvalidBodyError
 
 OPERATION_CHARS_MAX = 100
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=RepeatableRoute)
 
 Key = Annotated[str, Path(description="The key of a value. It may contain slashes.")]
 Transactions = Autowired[ClusterTransactions]
@@ -110,7 +111,9 @@ async def write_value(
 ) -> Response:
     """Write a compare-exchange value if nobody has changed it since it was read. Of several writers, one wins."""
     with _readable(request, database):
-        done = await transactions.execute(database, [CompareExchange(key, index, body.value)])
+        done = await transactions.execute(
+            database, [CompareExchange(key, index, body.value)], operation=_read_write_id(request)
+        )
     return text_response(write({"key": key, "index": done.index}))
 
 
@@ -125,7 +128,9 @@ async def delete_value(
 ) -> Response:
     """Delete a compare-exchange value if nobody has changed it since it was read."""
     with _readable(request, database):
-        done = await transactions.execute(database, [CompareExchange(key, index, is_deleted=True)])
+        done = await transactions.execute(
+            database, [CompareExchange(key, index, is_deleted=True)], operation=_read_write_id(request)
+        )
     return text_response(write({"key": key, "index": done.index}))
 
 
@@ -150,12 +155,20 @@ async def execute(
         if exchange.is_written:
             access_of(request).check("DELETE" if exchange.is_deleted else "PUT", _path(database, exchange.key))
     with _readable(request, database):
-        done = await transactions.execute(database, exchanges, changes, operation=body.operation)
+        done = await transactions.execute(
+            database, exchanges, changes, operation=body.operation or _read_write_id(request)
+        )
     documents = [
         {"@id": change.key, "@change-vector": str(vector)}
         for change, vector in zip(changes, done.vectors, strict=False)  # a retried operation may know none any more
     ]
     return text_response(write({"index": done.index, "documents": documents}))
+
+
+def _read_write_id(request: Request) -> str:
+    """Return the id that all attempts of a request share; empty if its sender does not repeat it."""
+    attempt = read_attempt(request)
+    return "" if attempt is None else attempt.id
 
 
 class _UnreadableValueError(CompareExchangeError):

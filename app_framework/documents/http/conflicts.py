@@ -21,7 +21,7 @@ from typing_extensions import TypedDict
 from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.errors import DatabaseSettingsError, NoConflictError, UnknownDocumentError
-from app_framework.documents.http.replica_routes import ReplicaRoute
+from app_framework.documents.http.replica_routes import RepeatableRoute
 from app_framework.documents.http.requests import (
     WRITE_HEADERS,
     Databases,
@@ -34,9 +34,8 @@ from app_framework.documents.http.requests import (
     document_body,
     entity_tag,
     expected_vector,
-    wait_time_s,
-    wanted_replicas,
 )
+from app_framework.documents.http.writes import find_receipt, write_changes
 from app_framework.documents.model.resolution import collection_of, resolve
 from app_framework.documents.model.versions import Version, Versions
 from app_framework.documents.storage.conflicts import author, common_ancestor, suggested_merge
@@ -48,7 +47,6 @@ from app_framework.web.content.encoding import json_text
 from app_framework.web.content.request_body import JsonBody, RequestBody, parsed
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.problems import problem_of
-from app_framework.web.serving.disconnect import refuse_without_client
 
 CONFLICTS_MAX = 1_000
 REVISIONS_MAX = 1_000
@@ -57,7 +55,7 @@ ANCESTORS_MAX = 100
 RESPONSE_BYTES_MAX = 16 << 20
 """The size after which a page of conflicts ends early."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute, dependencies=[Depends(check_query_string)])
+router = APIRouter(tags=["databases"], route_class=RepeatableRoute, dependencies=[Depends(check_query_string)])
 
 
 class Strategy(RequestBody):
@@ -144,12 +142,13 @@ async def resolve_conflict(database: Name, id_: Id, request: Request, databases:
     A document that somebody else has resolved meanwhile is not changed.
     """
     found = databases[database]
-    stored = _read_conflict(found, id_)
-    expected = expected_vector(request, found, id_) or stored.resolution.vector
+    expected = None
+    if find_receipt(request, found) is None:
+        stored = _read_conflict(found, id_)
+        expected = expected_vector(request, found, id_) or stored.resolution.vector
     make = functools.partial(change_of, id_, size_max=found.limits.document_bytes_max, expected=expected)
     change = await parsed(await document_body(request, found, id_), make)
-    await refuse_without_client(request)
-    (vector,) = await found.write([change], replicas=wanted_replicas(request), timeout_s=wait_time_s(request))
+    ((_, vector),) = await write_changes(request, found, [change])
     return json_response({"@id": id_, "@change-vector": str(vector)}, headers={"ETag": entity_tag(vector)})
 
 

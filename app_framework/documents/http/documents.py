@@ -21,7 +21,7 @@ from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import ConcurrencyError, DocumentConflictError, UnknownDocumentError
 from app_framework.documents.http.conflicts import conflict_response
-from app_framework.documents.http.replica_routes import ReplicaRoute, on_replica, with_revision
+from app_framework.documents.http.replica_routes import RepeatableRoute, on_replica, with_revision
 from app_framework.documents.http.requests import (
     NDJSON,
     READ_HEADERS,
@@ -37,12 +37,11 @@ from app_framework.documents.http.requests import (
     document_body,
     entity_tag,
     expected_vector,
-    wait_time_s,
-    wanted_replicas,
 )
+from app_framework.documents.http.writes import find_receipt, write_changes
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.storage.batch import FIELDS, changes_of
-from app_framework.documents.storage.database_file import Change, new_key
+from app_framework.documents.storage.database_file import Change
 from app_framework.documents.storage.document import METADATA, change_of, check_id, document_text
 from app_framework.web.access import access_of
 from app_framework.web.api_docs.openapi import about, answers, check_query_string
@@ -52,12 +51,11 @@ from app_framework.web.content.http_headers import client_has, not_modified
 from app_framework.web.content.request_body import parsed
 from app_framework.web.errors import InvalidBodyError
 from app_framework.web.properties import ServerProperties
-from app_framework.web.serving.disconnect import refuse_without_client
 
 ENTRY_BYTES_MAX = 64 * 1024
 """A single object up to this size is checked for being the entry of a batch."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute, dependencies=[Depends(check_query_string)])
+router = APIRouter(tags=["databases"], route_class=RepeatableRoute, dependencies=[Depends(check_query_string)])
 
 MergePatch = Annotated[Object, about("The fields to replace.", examples=[{"Age": 37, "City": None}])]
 
@@ -115,7 +113,9 @@ async def write_document(database: Name, id_: Id, request: Request, databases: D
         change_of, id_, size_max=found.limits.document_bytes_max, expected=_read_expected_vector(request, found, id_)
     )
     change = await parsed(await document_body(request, found, id_), make)
-    is_new = found.read(id_) is None  # now, because the body may have taken long to arrive
+    receipt = find_receipt(request, found)
+    # Only now, because the body may have taken long to arrive.
+    is_new = found.read(id_) is None if receipt is None else not receipt.versions[0].replaced
     if is_new and request.headers.get("if-match", "").strip() == "*":
         raise ConcurrencyError(id_, "any version", "")
     return await _write(found, change, request, 201 if is_new else 200)
@@ -139,7 +139,8 @@ async def patch_document(database: Name, id_: Id, request: Request, databases: D
     """
     found = databases[database]
     try:
-        found.load(id_)
+        if find_receipt(request, found) is None:
+            found.load(id_)
     except DocumentConflictError as error:
         if not access_of(request).allows("GET", f"/databases/{database}/docs/{id_}"):
             raise  # without the versions
@@ -159,7 +160,7 @@ async def patch_document(database: Name, id_: Id, request: Request, databases: D
 async def delete_document(database: Name, id_: Id, request: Request, databases: Databases) -> Response:
     """Delete a document on all nodes."""
     found = databases[database]
-    if found.read(id_) is None:
+    if found.read(id_) is None and find_receipt(request, found) is None:
         raise UnknownDocumentError(id_)
     return await _write(found, Change(id_, None, expected=_read_expected_vector(request, found, id_)), request, 200)
 
@@ -189,12 +190,8 @@ async def write_documents(
         return await _write(found, await parsed(body, make), request, 201)
     limits = found.limits
     read = functools.partial(changes_of, size_max=limits.document_bytes_max, changes_max=limits.batch_max)
-    changes = await parsed(body, read)
-    replicas = wanted_replicas(request)
-    wait_s = wait_time_s(request)
-    await refuse_without_client(request)
-    vectors = await found.write(changes, replicas=replicas, timeout_s=wait_s) if changes else []
-    return json_response([_describe_change(found, *pair) for pair in zip(changes, vectors, strict=True)])
+    written = await write_changes(request, found, await parsed(body, read))
+    return json_response([{"@id": id_, "@change-vector": str(vector)} for id_, vector in written])
 
 
 def _is_batch(request: Request, body: bytes) -> bool:
@@ -230,15 +227,5 @@ def _read_expected_vector(request: Request, database: DocumentDatabase, id_: str
 
 
 async def _write(database: DocumentDatabase, change: Change, request: Request, status: int) -> Response:
-    replicas = wanted_replicas(request)
-    wait_s = wait_time_s(request)
-    await refuse_without_client(request)
-    (vector,) = await database.write([change], replicas=replicas, timeout_s=wait_s)
-    entry = _describe_change(database, change, vector)
-    return json_response(entry, status, {"ETag": entity_tag(vector)})
-
-
-def _describe_change(database: DocumentDatabase, change: Change, vector: ChangeVector) -> dict[str, str]:
-    log = database.file.log
-    id_ = new_key(change.key, log, vector[log]) if change.key.endswith("/") else change.key
-    return {"@id": id_, "@change-vector": str(vector)}
+    ((id_, vector),) = await write_changes(request, database, [change])
+    return json_response({"@id": id_, "@change-vector": str(vector)}, status, {"ETag": entity_tag(vector)})

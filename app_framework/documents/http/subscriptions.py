@@ -17,7 +17,7 @@ from starlette.responses import Response
 from typing_extensions import TypedDict
 
 from app_framework._internal.text.json_text import write
-from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRoute
+from app_framework.documents.http.replica_routes import AnyMemberRoute, DatabaseRoute
 from app_framework.documents.http.requests import DeletedName, Document, DocumentSelection, Name, text_response
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
 from app_framework.web.api_docs.openapi import about, answers
@@ -30,7 +30,7 @@ from app_framework.web.serving.disconnect import while_connected
 WAIT_MAX_S = 20.0
 """The longest time that a request waits for documents. It is shorter than the time limit of requests."""
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=AnyMemberRoute)
 records = APIRouter(tags=["databases"], route_class=DatabaseRoute)
 
 SubscriptionName = Annotated[str, Path(description="The name of a subscription.")]

@@ -21,7 +21,7 @@ from app_framework._internal.text.json_text import parse, write
 from app_framework.cluster.http.forwarder import DatabaseForwarder
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.http.attachments import BINARY
-from app_framework.documents.http.replica_routes import DatabaseRoute, ReplicaRoute, find_forwarder
+from app_framework.documents.http.replica_routes import AnyMemberRoute, DatabaseRoute, find_forwarder
 from app_framework.documents.http.requests import Databases, DeletedName, DocumentSelection, Name, Vector, text_response
 from app_framework.documents.tasks.dead_letters import Undelivered
 from app_framework.documents.tasks.definition import ATTEMPTS, ATTEMPTS_MAX, SIZE, SIZE_MAX, hide_secrets
@@ -42,7 +42,7 @@ PAGE_BYTES_MAX = 512 << 20
 """The largest page of another database. A sender ends a page after 64 million letters, or after one document."""
 MEMORY_BYTES = 8 << 20
 
-router = APIRouter(tags=["databases"], route_class=ReplicaRoute)
+router = APIRouter(tags=["databases"], route_class=AnyMemberRoute)
 records = APIRouter(tags=["databases"], route_class=DatabaseRoute, dependencies=[Depends(check_query_string)])
 
 TaskName = Annotated[str, Path(description="The name of a task.")]

@@ -52,6 +52,22 @@ class DatabaseNodes:
         silent = self.inactive()
         return [node for node in self.members() if node != self.name and node not in silent]
 
+    def responding(self) -> list[str]:
+        """Return the other nodes that respond and can have databases."""
+        lacking = self._lacking()
+        return [node for node in self.others() if node not in lacking]
+
+    def place_available(self, copies_max: int, records: Collection[DatabaseRecord]) -> list[str]:
+        """Return the nodes that can take a replica of a new database now, those with the fewest databases first.
+
+        Raises:
+            DatabaseChangeError: there is none.
+        """
+        inactive = self.inactive()
+        load = loads(records, self.possible())
+        available = [node for node, count in load.items() if node not in inactive and count < self.databases_max]
+        return self.place(max(1, min(copies_max, len(available))), (), records)
+
     def place(self, replication_factor: int, nodes: Sequence[str], records: Collection[DatabaseRecord]) -> list[str]:
         """Return the nodes for the replicas of a new database.
 

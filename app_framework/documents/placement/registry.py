@@ -443,7 +443,7 @@ class DatabaseRegistry:
         for member in record.members:
             if (self._folder / record.folder / f"{member.log}.db").exists():
                 ours = replace(member, node=self._nodes.name, state="member", reason="")
-                return replace(record, members=(ours,), replication_factor=1, revision=0)
+                return replace(record, members=(ours,), revision=0)
         return None
 
     async def _bring_records(self) -> None:

@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from app_framework.documents import defaults
+from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica, loads
 from app_framework.documents.placement.reports import NodeReport, ReplicaReport
@@ -62,6 +63,7 @@ def supervise(
     watching_since_s: float,
     now_s: float,
     rules: ReplicaRules = ReplicaRules(),
+    databases_max: int = DocumentLimits().databases_max,
 ) -> list[ReplicaProposal]:
     """Return the changes that databases need, at most one for each.
 
@@ -73,13 +75,14 @@ def supervise(
         watching_since_s: when the supervisor began to request reports. Earlier silence is ignored.
         now_s: the present time on the same clock.
         rules: the times after which something changes.
+        databases_max: the number of databases from which a node gets no further replica.
     """
     records = [record for record in records if not record.is_deleted]
     load = loads(records, nodes)
     proposals = []
     for record in records:
         view = _View(record, reports, former, load, watching_since_s, now_s, rules)
-        proposal = view.decide()
+        proposal = view.decide(databases_max)
         if proposal is not None:
             proposals.append(proposal)
             for member in proposal.record.members:  # the next database sees what this one gets
@@ -112,13 +115,15 @@ class _View:
         self._others = [member for member in record.members if member.state != "member"]
         self._healthy = [member for member in self._members if self._accepts(member)]
 
-    def decide(self) -> ReplicaProposal | None:
+    def decide(self, databases_max: int) -> ReplicaProposal | None:
         """Return the most urgent change; None if there is none."""
         if not self._record.is_founded:
             return self._found()
         if not self._healthy:
             return self._rescue()
-        return self._rotate() or self._demote() or self._remove_surplus() or self._promote() or self._place()
+        return (
+            self._rotate() or self._demote() or self._remove_surplus() or self._promote() or self._place(databases_max)
+        )
 
     # -- facts ---------------------------------------------------------------------------------------------------------
 
@@ -228,8 +233,8 @@ class _View:
         replica = former.replicas.get(self._record.id) if former else None
         return (replica or self._reports[member.node].replicas[self._record.id]).known
 
-    def _place(self) -> ReplicaProposal | None:
-        """Place a replica on another node when one has left the cluster, or is gone for long."""
+    def _place(self, databases_max: int) -> ReplicaProposal | None:
+        """Place a replica on another node when the database has too few, or one is gone for long."""
         record = self._record
         rules = self._rules
         staying = [member for member in record.members if not self._is_gone(member, rules.replace_s)]
@@ -240,6 +245,7 @@ class _View:
             node
             for node in self._load
             if record.member(node) is None
+            and self._load[node] < databases_max
             and (report := self._reports.get(node)) is not None
             and self._now_s - report.received_s <= rules.fresh_s
         ]

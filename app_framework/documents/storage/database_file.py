@@ -43,6 +43,7 @@ from app_framework.documents.errors import (
     DatabaseWriteError,
     DocumentExistsError,
     DocumentTooLargeError,
+    InvalidDocumentError,
     OutdatedReplicaError,
     UnknownDocumentError,
 )
@@ -57,6 +58,7 @@ from app_framework.documents.storage.attachments import (
     with_attachments,
 )
 from app_framework.documents.storage.number_gaps import NumberGaps
+from app_framework.documents.storage.receipts import Receipt, WriteAttempt, WrittenVersion, add_receipt, find_receipts
 from app_framework.errors import UserError
 from app_framework.storage.file_sentinel import FileSentinel, new_text
 from app_framework.storage.free_space import SHRINKABLE, prepare_release
@@ -180,6 +182,11 @@ class Change:
     is_literal: bool = False
     patched_size_max: int = 0
 
+    @property
+    def is_numbered(self) -> bool:
+        """Whether the file completes the id with a number."""
+        return self.key.endswith("/") and not self.is_literal
+
 
 @dataclass(frozen=True, slots=True)
 class StoredDocument:
@@ -245,6 +252,7 @@ class Page:
     # The changed documents and the new revisions. The iterator reads from the file, so use it at once.
     items: Iterable[Item]
     restarts: Restarts | None = None  # those that the file knew; None in backups and in the pages of tasks
+    receipts: Iterable[Receipt] | None = None  # those of the changes, for replicas only. Read them after the items.
 
     def advance(self, cursors: Mapping[str, int]) -> dict[str, int]:
         """Return the cursors of a reader after this page."""
@@ -544,6 +552,36 @@ class DatabaseFile:
             vectors.append(outcome)
         return vectors
 
+    def write_once(self, changes: Sequence[Change], attempt: WriteAttempt, *, now_ms: int) -> Receipt:
+        """Write changes like `write`, unless an earlier attempt has done that. Call it inside a transaction.
+
+        Raises:
+            InvalidDocumentError: a write of other documents has had the same id.
+        """
+        if earlier := find_receipts(self._writer, attempt.id):
+            _check_same_documents(changes, earlier[-1])
+            return earlier[-1]
+        present = _WriteBatch(self._writer, [change.key for change in changes])
+        replaced = []
+        for change in changes:
+            old_vector, _, state, has_body, _ = present.find(change.key)
+            replaced.append(old_vector if has_body or state == CONFLICTED else "")
+        end_before = self.end
+        vectors = self.write(changes, now_ms=now_ms)
+        versions = tuple(
+            WrittenVersion(self.key_of(change, vector), str(vector), old_vector)
+            for change, vector, old_vector in zip(changes, vectors, replaced, strict=True)
+        )
+        if self.end == end_before:  # it has deleted only what does not exist
+            return Receipt(attempt, EMPTY, now_ms, versions)
+        receipt = Receipt(attempt, EMPTY.advance(self.log, self.end), now_ms, versions)
+        add_receipt(self._writer, receipt, self.end)
+        return receipt
+
+    def key_of(self, change: Change, vector: ChangeVector) -> str:
+        """Return the id of the document that a change has written into this file."""
+        return new_key(change.key, self.log, vector[self.log]) if change.is_numbered else change.key
+
     def write_each(self, changes: Sequence[Change], *, now_ms: int) -> list[ChangeVector | UserError]:
         """Write independent changes, and return the new vector of each, or why it was refused.
 
@@ -561,7 +599,7 @@ class DatabaseFile:
 
     def _write_one(self, change: Change, now_ms: int, batch: _WriteBatch) -> ChangeVector:
         """Write one change. A refused one has written nothing."""
-        if change.key.endswith("/") and not change.is_literal:
+        if change.is_numbered:
             batch.flush()
             change = replace(change, key=self._unused_key(change.key))
         key = change.key
@@ -685,9 +723,40 @@ class DatabaseFile:
                     if self._merge_document(item, known, page.seen):
                         changed += 1
             batch.flush()
+        self._apply_receipts(page.receipts or ())
         self._writer.execute("INSERT OR REPLACE INTO cursors VALUES(?, ?)", (page.log, page.end))
         self.seen = self.seen.merge(page.seen)
         return changed
+
+    def _apply_receipts(self, receipts: Iterable[Receipt]) -> None:
+        """Store receipts. Of a write that several replicas have executed, only the latest attempt stays."""
+        withdrawn = set[tuple[str, str]]()
+        for receipt in receipts:
+            add_receipt(self._writer, receipt, self.end)
+            *abandoned, latest = find_receipts(self._writer, receipt.attempt.id)
+            for earlier in abandoned:
+                for surplus, repeated in zip(earlier.versions, latest.versions, strict=False):
+                    # Otherwise, the version also contains a change that the later attempt has not seen.
+                    has_same_base = ChangeVector.parse(repeated.vector).covers(ChangeVector.parse(surplus.replaced))
+                    if surplus.vector != repeated.vector and (
+                        has_same_base or (surplus.key, surplus.replaced) in withdrawn
+                    ):
+                        self._withdraw(surplus, is_duplicate=surplus.key != repeated.key)
+                        withdrawn.add((surplus.key, surplus.vector))
+
+    def _withdraw(self, surplus: WrittenVersion, *, is_duplicate: bool) -> None:
+        """Drop the version of an abandoned attempt. That creates no version, so all replicas may do it at once.
+
+        Args:
+            surplus: the version.
+            is_duplicate: whether the later attempt has created the document under another id.
+        """
+        ours = self.versions_of(self._writer, surplus.key)
+        remaining = tuple(version for version in ours if str(version.vector) != surplus.vector)
+        if remaining != ours and (remaining or is_duplicate):
+            self._put_merge(surplus.key, ours, Merge(remaining, is_change=True, is_news=True))
+        if remaining or is_duplicate:
+            self._writer.execute("DELETE FROM revisions WHERE key=? AND vector=?", (surplus.key, surplus.vector))
 
     def _fast_forward(self, item: ChangedDocument, known: ChangeVector, batch: _WriteBatch) -> bool:
         """Apply a version that simply follows the present one. Returns False for everything that needs `merge`."""
@@ -949,6 +1018,12 @@ class DatabaseFile:
             "SELECT vector FROM documents WHERE partition=? AND key=?", (PARTITION, key)
         ).fetchone()
         return ChangeVector.parse(row[0] if row else "")
+
+    @_diagnose_damage
+    def find_receipt(self, id_: str) -> Receipt | None:
+        """Return the receipt of the latest attempt of a write; None if this file has none."""
+        receipts = find_receipts(self._reader, id_)
+        return receipts[-1] if receipts else None
 
     def changes_after(self, number: int) -> int:
         """Return how many changes the log of this file has after a number."""
@@ -1342,6 +1417,16 @@ def _read_version(columns: Sequence[object]) -> Version:
         str(collection),
         str(metadata),
     )
+
+
+def _check_same_documents(changes: Sequence[Change], receipt: Receipt) -> None:
+    """Refuse a write that has the id of a write of other documents, because it would seem to be stored."""
+    is_same = len(changes) == len(receipt.versions) and all(
+        version.key.startswith(change.key) if change.is_numbered else version.key == change.key
+        for change, version in zip(changes, receipt.versions, strict=True)
+    )
+    if not is_same:
+        raise InvalidDocumentError("a write of other documents has had this X-Write-Id; give each write a new one")
 
 
 def _check_expected(change: Change, found: str) -> None:

@@ -55,7 +55,7 @@ async def take_page(database: DocumentDatabase, page: IO[bytes]) -> PageReceipt:
     try:
         found = read_page(iter(page))
         items = _check_items(found.items, database.limits.document_bytes_max)
-        count = await database.apply(replace(found, items=items))
+        count = await database.apply(replace(found, items=items, receipts=None))
     except (BrokenPageError, InvalidVectorError, ValueError, TypeError, LookupError, AttributeError) as error:
         raise ReplicationPageError(f"the page cannot be taken over: {error}") from None
     return PageReceipt(database.file.known, count)

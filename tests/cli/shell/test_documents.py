@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.cli.conftest import Af
-from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
+from tests.documents.http.document_nodes import ALONE, DocumentCluster, document_nodes, until
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +32,7 @@ def test_documents_are_written_read_and_removed(af: Af, nodes: DocumentCluster) 
     lines = run(
         af,
         nodes,
-        "create database Spade 1",
+        "create database Spade",
         """put users/1 '{"Name": "Ada", "Price": 1.10}'""",
         "get users/1",
         """update users/1 '{"Name": "Bo", "Price": 2.20}'""",
@@ -40,7 +40,7 @@ def test_documents_are_written_read_and_removed(af: Af, nodes: DocumentCluster) 
         "remove users/1",
         "query Users",
     ).splitlines()
-    assert lines[0] == "created: Spade on a"
+    assert lines[0] == "created: Spade on a, b"
     assert lines[1] == "Using database Spade"
     assert lines[2].startswith("users/1  A:")
     assert lines[3].startswith('{"Name": "Ada", "Price": 1.10,"@metadata"')
@@ -49,6 +49,7 @@ def test_documents_are_written_read_and_removed(af: Af, nodes: DocumentCluster) 
     assert "Spade" in run(af, nodes, "databases")
     assert run(af, nodes, "delete database Spade") == "deleted: Spade\n"
     assert "Spade" not in run(af, nodes, "databases")
+    assert run(af, nodes, "create database One 1", "delete database One").startswith("created: One on a\n")
 
 
 def test_a_document_is_replaced_if_nobody_has_changed_it(af: Af, nodes: DocumentCluster) -> None:
@@ -77,7 +78,7 @@ def test_conflicts_beyond_the_first_page_are_shown(af: Af, nodes: DocumentCluste
     nodes.network.hold("a", "b")
     for name, node in nodes.items():
         changes = [{"id": id_, "document": {"Node": name}} for id_ in ids]
-        node.http.post("/databases/Fork/docs", json=changes).raise_for_status()
+        node.http.post("/databases/Fork/docs", json=changes, headers=ALONE).raise_for_status()
     nodes.network.release("a", "b")
     until(lambda: nodes["a"].http.get(f"/databases/Fork/docs/{ids[-1]}").status_code == 409, "the conflicts")
     listed = json.loads(run(af, nodes, "use Fork", "conflicts", output="json").splitlines()[-1])

@@ -110,5 +110,8 @@ def test_an_error_in_the_function_for_the_progress_is_raised() -> None:
     def report(progress: Progress) -> None:
         raise OSError("the terminal is closed")
 
-    with pytest.raises(OSError, match="closed"), BulkInsertContext(lambda: database, BACKGROUND.run, report) as bulk:
+    with (
+        pytest.raises(OSError, match="closed"),
+        BulkInsertContext(lambda: database, BACKGROUND.run, report, None) as bulk,
+    ):
         bulk.store({"n": 1}, collection="Numbers")

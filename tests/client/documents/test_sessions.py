@@ -102,14 +102,14 @@ def test_numbers_keep_their_digits(store: DocumentStore, node: DocumentNode) -> 
     assert read(store, node, "x/1").text.startswith(expected)
 
 
-def test_the_last_one_wins_unless_concurrency_is_checked(store: DocumentStore) -> None:
+def test_a_session_replaces_no_change_of_others_unless_it_is_told_to(store: DocumentStore) -> None:
     with store.session() as session:
         session.store({"n": 0}, "users/1")
         session.save_changes()
     with (
-        store.session(optimistic_concurrency=True) as careful,
-        store.session(optimistic_concurrency=True) as second,
-        store.session() as careless,
+        store.session() as careful,
+        store.session() as second,
+        store.session(optimistic_concurrency=False) as careless,
     ):
         ours, theirs, others = careful.load("users/1"), second.load("users/1"), careless.load("users/1")
         assert ours is not None
@@ -126,12 +126,15 @@ def test_the_last_one_wins_unless_concurrency_is_checked(store: DocumentStore) -
         theirs["n"] = 4
         with pytest.raises(ConcurrencyError):
             second.save_changes()
-    with store.session(optimistic_concurrency=True) as session:
+    with store.session() as session:
         assert session.load("users/1") == {"n": 3}
         session.clear()
         session.store({"n": 5}, "users/1")
-        with pytest.raises(ConcurrencyError):
+        with pytest.raises(ConcurrencyError, match=r"exists already, .*; load it before"):
             session.save_changes()
+        session.delete("users/1")
+        session.store({"n": 5}, "users/1")
+        assert session.save_changes() == 1
 
 
 def test_a_session_can_be_saved_again_and_again(store: DocumentStore) -> None:
@@ -167,7 +170,7 @@ def test_metadata_of_your_own_is_saved(store: DocumentStore, node: DocumentNode)
 
 
 def test_a_dictionary_of_a_response_can_be_stored(store: DocumentStore, node: DocumentNode) -> None:
-    """With the id and the collection in its metadata."""
+    """With the id, the collection and the change vector in its metadata."""
     node.http.put(f"/databases/{store.database}/docs/users/1", json={"n": 1, "@metadata": {"@collection": "People"}})
     document = read(store, node, "users/1").json()
     document["n"] = 2
@@ -176,6 +179,13 @@ def test_a_dictionary_of_a_response_can_be_stored(store: DocumentStore, node: Do
         session.save_changes()
     found = read(store, node, "users/1").json()
     assert (found["n"], found["@metadata"]["@collection"]) == (2, "People")
+    with store.session() as session:
+        session.store(document, "users/copy")
+        session.save_changes()
+        session.clear()
+        session.store(document)
+        with pytest.raises(ConcurrencyError, match="was changed since it was read"):
+            session.save_changes()
 
 
 def test_errors_are_explained_before_anything_is_sent(store: DocumentStore) -> None:

@@ -51,7 +51,7 @@ def test_a_loop_processes_each_document_once(store: DocumentStore, nodes: Docume
     batches = list(store.subscription("billing", Order, size=2, idle_s=0))
     assert [[order.id for order in batch] for batch in batches] == [["orders/0", "orders/1"], ["orders/2"]]
     assert batches[1][0].total == Decimal("2.50")
-    with store.session() as session:
+    with store.session(optimistic_concurrency=False) as session:
         session.store(Order(Decimal(9), "orders/1"))
         session.save_changes()
     assert [each["total"] for (each,) in store.subscription("billing", idle_s=0)] == [9]
@@ -93,7 +93,7 @@ def test_coroutines_wait_for_new_documents(store: DocumentStore) -> None:
             total = 0
             while not has_arrived.is_set():  # the subscription begins at a time that nobody knows
                 total += 1
-                async with store.session() as session:
+                async with store.session(optimistic_concurrency=False) as session:
                     session.store(Order(Decimal(total), "orders/new"))
                     await session.save_changes()
                 await asyncio.sleep(0.1)

@@ -41,6 +41,9 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.cluster.fake_cluster import FakeCluster, FakeClusterNode, serving
 
 DEADLINE_S = 120.0
+LOCAL = {"X-No-Forward": "1"}
+ALONE = {**LOCAL, "X-Wait-Replicas": "0"}
+"""The headers of a write that one member executes and acknowledges by itself."""
 POLL_S = 0.03
 """Most conditions are requests, which need the processor that the nodes wait for."""
 
@@ -107,7 +110,7 @@ class DocumentCluster(dict[str, DocumentNode]):
             self.network.hold(*pair)
         for node, content in zip(nodes, contents, strict=True):
             path = f"/databases/{database}/docs/{id_}"
-            done = node.http.delete(path) if content is None else node.http.put(path, json=content)
+            done = node.http.request("DELETE" if content is None else "PUT", path, json=content, headers=ALONE)
             assert done.is_success, done.text
             time.sleep(0.002)  # the clocks have milliseconds
         for pair in pairs:
@@ -168,6 +171,8 @@ def _databases(
                 messenger=messenger,
                 tag=lambda each: cluster.members[each].tag,
                 nodes=lambda: list(cluster.members),
+                inactive=lambda: {node.id for node in cluster.members.values() if node.status != "ACTIVE"},
+                without_receipts=lambda: cluster.without_receipts,
                 limits=limits,
             )
 

@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.documents.storage.attachments import RETENTION_MS, remove_unused
 from app_framework.documents.storage.database_file import DatabaseFile
-from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
+from tests.documents.http.document_nodes import ALONE, LOCAL, DocumentCluster, document_nodes, until
 
 LARGE = random.Random(1).randbytes(3 << 20)  # larger than other bodies may be
 PHOTO = "/databases/Spade/attachments/photo.jpg"
@@ -20,9 +20,9 @@ USER = {"id": "users/1"}
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]:
-    """Two nodes with a database."""
+    """Two nodes with a database. Each responds from its own copy."""
     folder, properties = tmp_path_factory.mktemp("nodes"), {"server.max-body-size": "2MB"}
-    with document_nodes(folder, "a", "b", properties=properties) as nodes:
+    with document_nodes(folder, "a", "b", properties=properties, client={"headers": LOCAL}) as nodes:
         nodes.create("Spade", "a", "b", settings={"revisions": {"Users": 10}})
         yield nodes
 
@@ -92,7 +92,7 @@ def test_both_attachments_of_a_conflict_stay(nodes: DocumentCluster) -> None:
     until(lambda: nodes["b"].http.get("/databases/Spade/docs/users/3").status_code == 200, "the document on b")
     nodes.network.hold("a", "b")
     for name, node in nodes.items():
-        node.http.put(f"/databases/Spade/attachments/{name}.txt?id=users/3", content=name.encode())
+        node.http.put(f"/databases/Spade/attachments/{name}.txt?id=users/3", content=name.encode(), headers=ALONE)
     nodes.network.release("a", "b")
     until(lambda: a.get("/databases/Spade/docs/users/3").status_code == 409, "the conflict on a")
     refused = a.put("/databases/Spade/attachments/c.txt?id=users/3", content=b"c")

@@ -13,13 +13,13 @@ import pytest
 
 from app_framework.documents.http import conflicts as document_conflicts
 from app_framework.web import WebApp
-from tests.documents.http.document_nodes import DocumentCluster, document_nodes, until
+from tests.documents.http.document_nodes import LOCAL, DocumentCluster, document_nodes, until
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DocumentCluster]:
     """Two nodes with a database for each way to resolve conflicts."""
-    with document_nodes(tmp_path_factory.mktemp("nodes"), "a", "b") as nodes:
+    with document_nodes(tmp_path_factory.mktemp("nodes"), "a", "b", client={"headers": LOCAL}) as nodes:
         nodes.create("Manual", "a", "b", settings={"revisions": {"Users": 10}})
         nodes.create("Latest", "a", "b", settings={"conflicts": {"default": "latest"}})
         yield nodes

@@ -18,7 +18,7 @@ from app_framework.documents.limits import DocumentLimits
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.storage.database_file import Page, new_log_id
 from app_framework.web import ServerProperties
-from tests.documents.http.document_nodes import DocumentCluster, document_nodes
+from tests.documents.http.document_nodes import LOCAL, DocumentCluster, document_nodes
 
 pytestmark = pytest.mark.slow
 
@@ -129,7 +129,7 @@ def test_a_document_without_an_id_gets_one(nodes: DocumentCluster) -> None:
     for node in nodes.values():
         tag = "A" if node.name == "a" else "B"
         for _ in range(3):
-            made = node.http.post(f"{DOCS}/people/", json={"Name": "Ada"})
+            made = node.http.post(f"{DOCS}/people/", json={"Name": "Ada"}, headers=LOCAL)
             assert made.status_code == 201
             assert made.json()["@id"].startswith("people/")
             assert made.json()["@id"].endswith(f"-{tag}")

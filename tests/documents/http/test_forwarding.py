@@ -207,7 +207,7 @@ def test_a_copy_that_catches_up_lets_members_respond(nodes: DocumentCluster) -> 
     """Unless the client accepts stale data, or no member responds."""
     nodes.create("Group", "a", "b")
     b, path = nodes["b"], "/studio/databases/Group?format=json"
-    assert b.http.get(path).json()["node"] == "b"
+    assert b.http.get(path, headers={"X-No-Forward": "1"}).json()["node"] == "b"
 
     async def demote() -> None:
         await b.databases.registry.change("Group", lambda record: record.change("b", state="rehab", reason="test"))
@@ -227,7 +227,7 @@ def test_a_copy_that_catches_up_lets_members_respond(nodes: DocumentCluster) -> 
 
 
 def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reads and queries go to the next node. A write does not, because the silent one may have stored it."""
+    """Also if it still sends heartbeats. Reads, queries and writes go to the next node."""
     monkeypatch.setattr(database_forwarder, "FAILOVER_TIMEOUT_S", 0.3)
     monkeypatch.setattr(database_forwarder, "WRITE_S", 0.3)
     nodes.create("Quiet", "a", "b")
@@ -241,10 +241,9 @@ def test_a_silent_node_is_left_out(nodes: DocumentCluster, monkeypatch: pytest.M
             writes = {id_: http.put(f"/databases/Quiet/docs/{id_}", json={}) for id_ in ("x", "reports/query")}
         finally:
             members["a"] = before
-    for id_, refused in writes.items():
-        assert refused.status_code == 503
-        assert refused.json()["members"]["a"]["reason"] == "it does not respond in time; the change may be stored there"
-        assert nodes["b"].databases["Quiet"].read(id_) is None
+    for id_, written in writes.items():
+        assert written.status_code == 201
+        assert nodes["b"].databases["Quiet"].read(id_) is not None
 
 
 @pytest.mark.parametrize("is_kept", [True, False])

@@ -51,6 +51,7 @@ def test_a_database_is_created_and_gets_a_second_node(
     """As in RavenDB's walk-through: Offline on the other node, then Online."""
     page.goto(f"{nodes['a'].url}/studio/databases")
     page.get_by_label("Name").fill("Spade")
+    page.get_by_label("Copies").fill("1")
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_text("Spade was created.")).to_be_visible()
     page.goto("/studio/databases")
@@ -65,6 +66,14 @@ def test_a_database_is_created_and_gets_a_second_node(
     spade.get_by_role("button", name="Delete database").click()
     expect(page.get_by_test_id("database")).to_have_count(1)
     assert complaints == []
+
+
+def test_a_database_without_a_number_is_on_both_nodes(page: Page, nodes: DocumentCluster) -> None:
+    page.goto("/studio/databases")
+    page.get_by_label("Name").fill("Both")
+    page.get_by_role("button", name="Create").click()
+    expect(page.get_by_test_id("database").filter(has_text="Both").get_by_test_id("member")).to_have_count(2)
+    nodes["a"].http.delete("/databases/Both?confirm=Both").raise_for_status()
 
 
 def test_a_document_is_found_edited_and_deleted(page: Page, nodes: DocumentCluster, complaints: list[str]) -> None:
@@ -185,6 +194,8 @@ def test_a_page_fits_a_phone_and_has_a_twin(
 def test_a_page_of_another_node_says_so(page: Page, nodes: DocumentCluster) -> None:
     nodes.create("Remote", "a")
     page.goto("/studio/databases/Remote")
-    expect(page.get_by_test_id("shown-by")).to_have_text("b has no copy of this database. Showing the copy on a.")
+    expect(page.get_by_test_id("shown-by")).to_have_text(
+        "Showing the copy on a, to which b forwards requests for this database."
+    )
     page.goto("/studio/databases/Remot")
     expect(page.get_by_text("Did you mean: Remote?")).to_be_visible()

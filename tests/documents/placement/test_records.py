@@ -133,7 +133,9 @@ async def test_many_changes_arrive_after_an_outage(nodes: Nodes) -> None:
         await a.create("Spade", nodes=["a", "b"])
         await until(lambda: "Spade" in b)
         nodes.network.split(["b"])
-        await a["Spade"].write([change_of(f"users/{n}", '{"Text": "%s"}' % ("x" * 200)) for n in range(5_000)])
+        await a["Spade"].write(
+            [change_of(f"users/{n}", '{"Text": "%s"}' % ("x" * 200)) for n in range(5_000)], replicas=0
+        )
         nodes.network.heal()
         await until(lambda: b["Spade"].file.counts() == {"Users": 5_000})
 
@@ -212,7 +214,7 @@ async def test_the_last_changes_of_a_removed_replica_reach_the_others(nodes: Nod
             await a.create("Spade", nodes=["a", "b"])
             await until(lambda: "Spade" in b)
             nodes.network.split(["b"])
-            await b["Spade"].write([ADA])
+            await b["Spade"].write([ADA], replicas=0)
         nodes.network.heal()
         await a.remove_node("Spade", "b")
         async with nodes.node("b") as b:
@@ -280,7 +282,7 @@ async def test_a_replica_that_is_behind_does_not_speak_for_the_others(nodes: Nod
         nodes.network.split(["b"])
         async with nodes.node("b") as b:
             await until(lambda: "Spade" in b)
-            await b["Spade"].write([change_of(f"users/{number}", "{}") for number in (4, 5, 6)])
+            await b["Spade"].write([change_of(f"users/{number}", "{}") for number in (4, 5, 6)], replicas=0)
             nodes.network.split(["a"])
             await asyncio.sleep(0.5)
             nodes.network.heal()
@@ -400,7 +402,7 @@ def test_a_restore_does_not_replace_what_was_written_meanwhile(tmp_path: Path) -
             loop = asyncio.get_running_loop()
 
             def slow(path: Path, log: str) -> dict[str, bytes]:
-                write = a["Spade"].write([change_of("users/2", '{"Name":"Grace"}')])
+                write = a["Spade"].write([change_of("users/2", '{"Name":"Grace"}')], replicas=0)
                 asyncio.run_coroutine_threadsafe(write, loop).result()
                 return restored(path, log)
 

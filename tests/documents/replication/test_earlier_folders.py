@@ -291,7 +291,7 @@ def test_databases_go_on_although_the_consensus_store_is_older(tmp_path: Path) -
             await nodes.databases["a"].create("Late", nodes=["a", "b"])
             for name in ("Early", "Late"):
                 await nodes.until(partial(has, nodes, name))
-                await nodes.databases["a"][name].write([change_of("users/1", "{}")])
+                await nodes.databases["a"][name].write([change_of("users/1", "{}")], replicas=0)
                 await nodes.until(partial(has, nodes, name, "users/1"))
             await stop_all(nodes)
             restore()
@@ -303,7 +303,7 @@ def test_databases_go_on_although_the_consensus_store_is_older(tmp_path: Path) -
             for name in ("Early", "Late"):
                 await nodes.until(partial(has, nodes, name, "users/1"))
                 for writer in "ab":
-                    await nodes.databases[writer][name].write([change_of(f"users/{writer}", "{}")])
+                    await nodes.databases[writer][name].write([change_of(f"users/{writer}", "{}")], replicas=0)
                     await nodes.until(partial(has, nodes, name, f"users/{writer}"))
 
     simulate(main)
@@ -446,7 +446,7 @@ def test_new_documents_reach_those_who_know_lost_ones(tmp_path: Path, written: i
             a, b = nodes.databases["a"], nodes.databases["b"]
             await a.create("Spade", nodes=["b"])
             await nodes.until(lambda: "Spade" in b)
-            await b["Spade"].write([change_of("users/0", "{}")])
+            await b["Spade"].write([change_of("users/0", "{}")], replicas=0)
             await nodes.stop("b")
             restore = await snapshot(nodes, "b")
             await nodes.start("b")
@@ -454,7 +454,7 @@ def test_new_documents_reach_those_who_know_lost_ones(tmp_path: Path, written: i
             await nodes.until(lambda: "Spade" in b)
             subscriptions = Subscriptions(b)
             await subscriptions.create("Spade", "all", {})
-            await b["Spade"].write([change_of(f"users/{number}", "{}") for number in range(1, 20)])
+            await b["Spade"].write([change_of(f"users/{number}", "{}") for number in range(1, 20)], replicas=0)
             batch = await subscriptions.next_batch("Spade", "all", "w")
             assert len(batch.documents) == 20
             position = position_of(b["Spade"])
@@ -463,7 +463,7 @@ def test_new_documents_reach_those_who_know_lost_ones(tmp_path: Path, written: i
             await nodes.start("b")
             b = nodes.databases["b"]
             await nodes.until(lambda: "Spade" in b)
-            await b["Spade"].write([change_of(f"users/new-{number}", "{}") for number in range(written)])
+            await b["Spade"].write([change_of(f"users/new-{number}", "{}") for number in range(written)], replicas=0)
             with pytest.raises(ForgottenChangesError):
                 await asyncio.to_thread(check_position, b["Spade"], position)
             new = await Subscriptions(b).next_batch("Spade", "all", "w", acknowledge=batch.token)
@@ -477,18 +477,18 @@ async def test_a_lone_node_refuses_positions_of_a_state_that_is_lost(nodes: Node
     """Its consensus store returns with the folder, so only readers can tell."""
     async with nodes.alone("a") as a:
         await a.create("Spade")
-        await a["Spade"].write([ADA])
+        await a["Spade"].write([ADA], replicas=0)
     shutil.copytree(nodes.folder / "a", nodes.folder / "snapshot")
     async with nodes.alone("a") as a:
         await until(lambda: "Spade" in a)
-        await a["Spade"].write([change_of(f"users/{number}", "{}") for number in range(2, 9)])
+        await a["Spade"].write([change_of(f"users/{number}", "{}") for number in range(2, 9)], replicas=0)
         position = position_of(a["Spade"])
         await asyncio.to_thread(check_position, a["Spade"], position)
     shutil.rmtree(nodes.folder / "a")
     shutil.move(nodes.folder / "snapshot", nodes.folder / "a")
     async with nodes.alone("a") as a:
         await until(lambda: "Spade" in a)
-        await a["Spade"].write([change_of("users/new", "{}")])
+        await a["Spade"].write([change_of("users/new", "{}")], replicas=0)
         with pytest.raises(ForgottenChangesError):
             await asyncio.to_thread(check_position, a["Spade"], position)
         with pytest.raises(OutdatedReplicaError):

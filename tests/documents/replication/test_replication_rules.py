@@ -35,7 +35,7 @@ class DeletionsElsewhere(ServiceSimulation):
     """Deletes documents on any node that has them, while others may still wait for a page with them."""
 
     async def _use_once(self, key: str, databases: DocumentDatabases) -> None:
-        await databases[DATABASE].write([change_of(key, b'{"ids":[]}')])
+        await databases[DATABASE].write([change_of(key, b'{"ids":[]}')], replicas=0)
         await asyncio.sleep(self.varied.random())
         running = [node.databases[DATABASE] for node in self.nodes.values() if DATABASE in (node.databases or ())]
         having = [each for each in running if each.read(key) is not None]

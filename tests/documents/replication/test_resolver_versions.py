@@ -29,8 +29,8 @@ async def make_conflict(nodes: Nodes, a: DocumentDatabases, b: DocumentDatabases
     await a.create("Spade", nodes=["a", "b"], settings=SETTINGS)
     await until(lambda: "Spade" in b)
     nodes.network.split("a", "b")
-    await a["Spade"].write([change_of("users/1", b'{"V":1}')])
-    await b["Spade"].write([change_of("users/1", b'{"V":2}')])
+    await a["Spade"].write([change_of("users/1", b'{"V":1}')], replicas=0)
+    await b["Spade"].write([change_of("users/1", b'{"V":2}')], replicas=0)
     nodes.network.heal()
     await until(lambda: all(len(each["Spade"].read("users/1").versions) == 2 for each in (a, b)), timeout_s=60)  # type: ignore[union-attr]
 

@@ -29,7 +29,7 @@ LOST, NEW = ([f"{name}/{number}" for number in range(3)] for name in ("lost", "n
 
 async def put(nodes, ids):
     for id_ in ids:
-        await nodes.databases["a"]["Shop"].write([change_of(id_, b"{}")])
+        await nodes.databases["a"]["Shop"].write([change_of(id_, b"{}")], replicas=0)
     await nodes.until(lambda: has(nodes, "Shop", ids[-1]), 60)
 
 

@@ -138,13 +138,13 @@ async def test_a_transaction_counts_on_every_node_although_the_first_one_ends(no
             await a.create("Spade", nodes=["a", "b"])
             await until(lambda: "Spade" in b)
             nodes.network.hold("a", "b")
-            await a["Spade"].write([ADA])
+            await a["Spade"].write([ADA], replicas=0)
             await ClusterTransactions(a).execute("Spade", [], [change_of("users/1", b'{"Name":"Ann"}')])
             assert b["Spade"].read("users/1") is None
             nodes.network.forget("a")
         following = asyncio.create_task(ClusterTransactions(b).run())
         await until(lambda: b["Spade"].read("users/1") is not None)
-        await b["Spade"].write([change_of("users/1", b'{"Name":"Bea"}')])
+        await b["Spade"].write([change_of("users/1", b'{"Name":"Bea"}')], replicas=0)
         nodes.network.release("a", "b")
         async with nodes.node("a") as a:
             await until(lambda: "Spade" in a and body(a) == body(b) == '{"Name":"Bea"}')
@@ -176,7 +176,7 @@ async def test_a_node_goes_on_although_its_copy_is_replaced_during_a_transaction
         await until(lambda: following.done() or b["Spade"].read("users/2") is not None)
         assert not following.done()
         with pytest.raises(DatabaseUnavailableError, match="has just been closed"):
-            await former.write([ADA])
+            await former.write([ADA], replicas=0)
         following.cancel()
         nodes.network.release("a", "b")
 
@@ -191,7 +191,7 @@ def test_a_transaction_counts_although_the_one_before_it_was_lost(tmp_path: Path
     async def run(nodes: Nodes) -> None:
         folder, earlier = nodes.folder / "a", nodes.folder / "earlier"
         async with nodes.node("a") as a:
-            await a.create("Spade")
+            await a.create("Spade", replication_factor=1)
             await ClusterTransactions(a).execute("Spade", [], [ADA])
         shutil.copytree(folder, earlier)
         async with nodes.node("a") as a:
@@ -242,7 +242,7 @@ async def test_a_document_keeps_its_attachments_in_a_transaction(nodes: Nodes) -
     async with nodes.node("a") as a:
         spade = (await a.create("Spade"), a["Spade"])[1]
         photo = Attachment("photo.jpg", "0" * 64, "image/jpeg", 3)
-        await spade.write([ADA, Change("users/1", None, attachment=("photo.jpg", photo))])
+        await spade.write([ADA, Change("users/1", None, attachment=("photo.jpg", photo))], replicas=0)
         transactions = ClusterTransactions(a)
         await transactions.execute("Spade", [], [change_of("users/1", b'{"Name":"Ann"}')])
         assert body(a) == '{"Name":"Ann"}'

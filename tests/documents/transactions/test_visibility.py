@@ -21,7 +21,7 @@ from tests.documents.transactions.bank import following, open_bank, read_balance
 
 async def transfer_twice(a: DocumentDatabases) -> CommitResult:
     """Move 10 from x to y by an ordinary transaction, and 20 from y to z by a cluster transaction."""
-    await a["Bank"].write(set_balances(x=90, y=110))
+    await a["Bank"].write(set_balances(x=90, y=110), replicas=0)
     return await ClusterTransactions(a).execute("Bank", [], set_balances(y=90, z=120))
 
 
@@ -43,7 +43,7 @@ async def test_a_cluster_transaction_does_not_overtake_a_deletion(nodes: Nodes) 
     async with nodes.node("a") as a, nodes.node("b") as b, following(b):
         await open_bank(a, b)
         nodes.network.hold("a", "b")
-        await a["Bank"].write([*set_balances(x=200), Change("accounts/y", None)])
+        await a["Bank"].write([*set_balances(x=200), Change("accounts/y", None)], replicas=0)
         await ClusterTransactions(a).execute("Bank", [], set_balances(y=50, z=50))
         await asyncio.sleep(5)
         assert read_balances(b) == [100, 100, 100]

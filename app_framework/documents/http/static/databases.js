@@ -51,7 +51,7 @@ if (form) {
     const button = form.querySelector("button");
     button.disabled = true;
     const name = form.elements.name.value.trim();
-    const body = { name, replicationFactor: Number(form.elements.copies.value) };
+    const body = { name, replicationFactor: Number(form.elements.copies.value) || undefined };
     if (await send("POST", "/databases", body, `${name} was created.`)) form.reset();
     button.disabled = false;
   });
