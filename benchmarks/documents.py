@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import random
 import tempfile
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import count, repeat
 from pathlib import Path
 from statistics import median
@@ -22,7 +24,7 @@ from benchmarks.comparison import Case, Side, Target
 from benchmarks.processes import af, python, served
 from benchmarks.subjects.document import DOCUMENT
 from benchmarks.trials import Figure, Tell
-from benchmarks.wire import KeepAlive, get
+from benchmarks.wire import KeepAlive, get, post
 
 WRITERS = 64
 WRITES = 3_200
@@ -34,6 +36,7 @@ PATH = "/databases/Spade/docs/users/1"
 TOPOLOGY = "/databases/Spade/topology"
 SEEN = 50
 """The number of documents of one trial whose way to another node is measured."""
+TIMED_WRITES = 100
 
 
 @contextlib.contextmanager
@@ -159,8 +162,32 @@ def _asked(command: Sequence[str]) -> Iterator[Side]:
             yield lambda: connection.p50_ms(repeat(request, READS))
 
 
+def write_latency(trials: int, tell: Tell) -> Sequence[Figure]:
+    """The time until one client's write is acknowledged, with one copy and with the default three."""
+    cases = {
+        "with one copy": ("Single", "node1"),
+        "with three copies, at the first member": ("Triple", "node1"),
+        "with three copies, at another member": ("Triple", "node2"),
+    }
+    times: dict[str, list[float]] = {title: [] for title in cases}
+    with Trio() as trio:
+        trio.until_working()
+        with KeepAlive(trio.nodes["node1"].port) as first:
+            for name, members in (("Single", NAMES[:1]), ("Triple", NAMES)):
+                trio.until(partial(_is_written, first, "/databases", {"name": name, "members": members}), name)
+        for number in range(trials + 1):  # the first round loads the routes, and is left out
+            for title, (database, node) in cases.items():
+                batch = [{"id": "users/1", "document": json.loads(DOCUMENT)}]
+                with KeepAlive(trio.nodes[node].port) as writer:
+                    time_ms = writer.p50_ms(repeat(post(f"/databases/{database}/docs", batch), TIMED_WRITES))
+                if number:
+                    times[title].append(time_ms)
+                    tell(f"write {title} {number}: {time_ms:.1f} ms")
+    return [Figure(f"Write a document over HTTP, {title}", values, "ms") for title, values in times.items()]
+
+
 def replication_lag(trials: int, tell: Tell) -> Sequence[Figure]:
-    """The time until a change that one node has acknowledged is on another one, while 200 are written each second."""
+    """The time until a change that one node has stored is on another one, while 200 are written each second."""
     lags = []
     with Trio() as trio:
         trio.until_working()
@@ -177,11 +204,16 @@ def replication_lag(trials: int, tell: Tell) -> Sequence[Figure]:
 
 
 def _lag_ms(writer: KeepAlive, reader: KeepAlive, name: str) -> float:
-    _is_written(writer, "/databases/Spade/docs", [{"id": f"seen/{name}", "document": {}}])
+    _write_without_waiting(writer, f"seen/{name}")
     started = time.perf_counter()
-    while reader.get(f"/databases/Spade/docs/seen/{name}").status != 200:
+    while reader.get(f"/databases/Spade/docs/seen/{name}?consistency=stale").status != 200:
         pass
     return (time.perf_counter() - started) * 1000
+
+
+def _write_without_waiting(writer: KeepAlive, id_: str) -> None:
+    request = post("/databases/Spade/docs", [{"id": id_, "document": {}}])
+    writer.exchange(request.replace(b"\r\n", b"\r\nX-Wait-Replicas: 0\r\n", 1))
 
 
 def _is_written(writer: KeepAlive, path: str, document: object) -> bool:
@@ -202,7 +234,7 @@ def _written_beside(port: int) -> Iterator[None]:
             for number in count():
                 if over.wait(0.005):
                     return
-                _is_written(writer, "/databases/Spade/docs", [{"id": f"others/{number}", "document": {}}])
+                _write_without_waiting(writer, f"others/{number}")
 
     thread = threading.Thread(target=write)
     thread.start()

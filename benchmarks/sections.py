@@ -22,7 +22,7 @@ from benchmarks.cube_rules import restricted_queries
 from benchmarks.cubejs import cubejs
 from benchmarks.distribution import two_nodes
 from benchmarks.distribution_trials import late_nodes
-from benchmarks.documents import documents, replication_lag
+from benchmarks.documents import documents, replication_lag, write_latency
 from benchmarks.engines import engine_memory, engine_queries
 from benchmarks.fact_tables import compare_fact_tables
 from benchmarks.facts import Ground
@@ -315,6 +315,7 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
         {
             "documents": Comparison(lambda _: documents(), 20),
             "tables": Comparison(lambda _: tables(), 20),
+            "document-latency": _without_facts(write_latency),
             "replication-lag": _without_facts(replication_lag),
             "table-recovery": _without_facts(table_recovery, 1),
         },
