@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
@@ -16,13 +18,13 @@ from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.output import as_json
 
 if TYPE_CHECKING:
-    from app_framework.client import Client
+    from app_framework.client import Client, ProblemError
 
 MORE_S = 120.0
 """The time for copying the rows, and for finding the smallest query that differs."""
 
 DIFFERENT, NOTHING_COMPARED = 1, 2
-"""The exit codes if a result differs, and if a cube has nothing that can be compared."""
+"""The exit codes if a result differs, and if a cube has nothing that can be compared or has failed."""
 
 
 def _seconds(context: click.Context, option: click.Parameter, text: str) -> float:
@@ -73,20 +75,30 @@ def _cubes(client: Client) -> Iterator[str]:
 
 def _report(client: Client, cube: str, seconds: float, seed: int) -> dict[str, Any]:
     path = f"/cubes/{quote(cube, safe='')}/verify"
+    start_s = time.monotonic()
     try:
         response = client.post(path, {"seconds": seconds, "seed": seed}, timeout_s=seconds + MORE_S)
     except Exception as error:
-        if (problem := problem_of(error)) is None or problem.code != "TIMEOUT":
+        problem = problem_of(error)
+        if problem is None or not _concerns_one_cube(problem):
             raise
         reason = "the time ran out"
+        if problem.code != "TIMEOUT":
+            reason = f"the node failed with status {problem.status}: {str(problem).rstrip('.')}"
         empty = {
             "cube": cube,
             "seed": seed,
             "answers": 0,
-            "seconds": seconds + MORE_S,
+            "seconds": round(time.monotonic() - start_s, 1),
             "advice": [],
             "difference": None,
         }
         return {**empty, "notChecked": {cube: reason}, "text": f"{cube}: not verified, because {reason}."}
     report: dict[str, Any] = json.loads(response)
     return report
+
+
+def _concerns_one_cube(problem: ProblemError) -> bool:
+    """Return whether the other cubes can still be verified. A node that is busy, or refuses the user, refuses all."""
+    is_failure = problem.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    return problem.code == "TIMEOUT" or (is_failure and problem.code not in ("OVERLOADED", "NO_QUORUM"))

@@ -6,6 +6,7 @@ import contextlib
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import duckdb
 import pytest
@@ -58,6 +59,26 @@ def test_running_out_of_time_is_not_a_difference(af: Af, url: str, monkeypatch: 
     monkeypatch.setattr(routes, "verify", run_out)
     done = af("verify", "sales", "--url", url)
     assert (done.exit_code, done.stdout) == (2, "sales: not verified, because the time ran out.\n")
+
+
+def test_a_failure_of_one_cube_is_reported_and_the_others_are_verified(
+    af: Af, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    failures = [RuntimeError("broken")]
+    verify = routes.verify
+
+    def fail_once(*arguments: Any, **options: Any) -> object:
+        if failures:
+            raise failures.pop()
+        return verify(*arguments, **options, questions_max=1)
+
+    monkeypatch.setattr(routes, "verify", fail_once)
+    monkeypatch.setattr("app_framework.cli.commands.verify._cubes", lambda _: ["sales", "sales"])
+    done = af("verify", "--url", url, "-o", "json")
+    failed, verified = json.loads(done.stdout)
+    assert (done.exit_code, failed["answers"], verified["answers"] > 0) == (2, 0, True)
+    assert "not verified, because the node failed with status 500" in failed["text"]
+    assert "request_id=" in failed["text"]
 
 
 @pytest.mark.slow
