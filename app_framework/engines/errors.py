@@ -65,6 +65,18 @@ class StaleColumnsError(EngineUnavailableError):
         self.columns = columns
 
 
+class UnprovenKeysError(EngineUnavailableError):
+    """Raised when no unique index covers a key in the snapshot of a statement, although one did before.
+
+    Attributes:
+        tables: the names on this node of the tables with such keys.
+    """
+
+    def __init__(self, engine: str, tables: set[str]) -> None:
+        super().__init__(f"engine {engine!r}: table {min(tables)!r} has just lost its unique index. Try again")
+        self.tables = tables
+
+
 class RowsReadError(UserError):
     """Raised when a query would read more rows of an engine than allowed."""
 

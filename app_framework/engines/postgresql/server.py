@@ -21,6 +21,7 @@ from app_framework.engines.errors import EngineAwayError, EngineUnavailableError
 from app_framework.engines.number_types import DIGITS_MAX
 from app_framework.engines.postgresql.column_check import identify_type, quote_table
 from app_framework.engines.postgresql.fragments import MARK, NumberForm, TextForm
+from app_framework.engines.postgresql.key_check import write_unique_indexes
 from app_framework.engines.postgresql.rules import RULES, TRANSLATOR, write_type
 from app_framework.engines.postgresql.transaction import Connections, Transaction
 from app_framework.engines.sent_tables import ZONED, SentTable
@@ -51,14 +52,7 @@ SELECT CAST(attname AS text) AS name, CAST(typname AS text) AS type, format_type
   format_type(type, -1) AS plain, has_schema_privilege(typnamespace, 'USAGE') AS has_name, typtype = 'e' AS is_enum,
   CAST(attcollation AS int8) AS collation, CAST(type AS int8) AS type_id, is_domain, is_readable
 FROM c JOIN pg_catalog.pg_type AS t ON t.oid = type WHERE typtype <> 'd' ORDER BY attnum"""
-_UNIQUE = f"""
-SELECT ARRAY(
-  SELECT CAST(attname AS text) FROM pg_catalog.pg_attribute WHERE attrelid = indrelid AND attnum = ANY(indkey)
-) AS columns
-FROM pg_catalog.pg_index JOIN pg_catalog.pg_class AS t ON t.oid = indrelid
-WHERE indrelid = {_TABLE} AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL
-  AND (relkind = 'p' OR NOT relhassubclass)"""
-"""The columns of unique indexes. These do not cover the tables that inherit from theirs."""
+_UNIQUE = write_unique_indexes(_TABLE)
 _DEFAULT_COLLATION = 100
 
 

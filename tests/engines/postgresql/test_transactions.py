@@ -136,6 +136,44 @@ def test_a_repeated_key_is_noticed_at_once_unless_an_index_forbids_it(
         assert (len(asked(context, levels=["name"])), len(statements)) == (3, 1)
 
 
+@pytest.mark.parametrize(
+    "change",
+    [
+        "CREATE TABLE built AS TABLE shops; DROP TABLE shops; ALTER TABLE built RENAME TO shops",
+        "ALTER TABLE shops DROP CONSTRAINT shops_pkey",
+    ],
+)
+def test_a_key_is_counted_again_as_soon_as_its_index_is_gone(
+    database: ForeignDatabase, address: str, change: str
+) -> None:
+    application = facts(address, dimensions={"Shop": ["shops.name"]}, refresh="1h").properties(SHOPS)
+    for has_duplicate in (False, True):
+        database.execute("ALTER TABLE shops ADD PRIMARY KEY (id)")
+        with application.run() as context:
+            rows = asked(context, levels=["name"])
+            database.execute(change)
+            if not has_duplicate:
+                assert asked(context, levels=["name"]) == rows
+                continue
+            database.execute("INSERT INTO shops VALUES (2, 'again')")
+            ruled = context[Manager].cube("c").readable(ReadablePart(({"name": "shop 1"},)))
+            with pytest.raises(EngineUnavailableError, match="has a key twice"):
+                ruled.query_sync(CubeQuery(["n"]))
+
+
+def test_a_zone_is_set_by_the_name_that_the_server_has(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No server has the first name, like new ones that lack Asia/Calcutta. The zone may change in a transaction."""
+    monkeypatch.setattr(transaction, "find_current_name", lambda zone: zone.replace("Former", "Kolkata"))
+    show = EngineQuery("SELECT current_setting('TimeZone')", {})
+    for zones in (["Asia/Former", "Asia/Former"], ["UTC", "Asia/Former"]):
+        with (
+            closing(transaction.Connections(EngineSettings("w", address))) as connections,
+            closing(transaction.Transaction(connections)) as reading,
+        ):
+            shown = [reading.run(show, 30, zone)[0][0].as_py() for zone in zones]
+        assert shown == [zone.replace("Former", "Kolkata") for zone in zones]
+
+
 def test_a_column_with_a_new_type_is_refused(database: ForeignDatabase) -> None:
     with facts(database.address, refresh="1ms").run() as context:
         database.execute("DROP VIEW slow; ALTER TABLE facts ALTER v TYPE numeric(5,2); UPDATE facts SET v = 0.25")
