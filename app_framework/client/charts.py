@@ -10,6 +10,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, get_args
 
 from app_framework._internal.additivity import adds_up, read_exceptions
+from app_framework._internal.text.format import FormatError, NumberFormat
 from app_framework.client.errors import MissingLibraryError
 
 if TYPE_CHECKING:
@@ -388,7 +389,14 @@ def _build_category_axis(labels: Sequence[str | None], *, is_reversed: bool = Fa
 
 
 def _build_value_axis(measure: Column, caption: str) -> Settings:
-    return {"title": {"text": _escape(caption)}, **({"tickformat": ",.2~%"} if "%" in _extract_unit(measure) else {})}
+    return {"title": {"text": _escape(caption)}, **({"tickformat": ",.2~%"} if _is_percent(measure) else {})}
+
+
+def _is_percent(measure: Column) -> bool:
+    try:
+        return NumberFormat.parse(measure.format or "0").percent
+    except FormatError:
+        return False
 
 
 def _extract_unit(measure: Column) -> str:

@@ -68,13 +68,15 @@ def _format_time(value: date | time, text: str) -> str:
 class NumberFormat:
     """A number format: ``0`` is a required digit, ``#`` an optional one, ``,`` groups thousands.
 
-    Text in double quotes may contain these signs, and is written without the quotes.
+    As in a spreadsheet, each comma after the last digit divides by 1,000, and ``%`` multiplies by 100. Text in double
+    quotes, or a sign after a backslash, is written as it is.
 
     Args:
         before, after: the text before and after the number.
         percent: whether the number is multiplied by 100.
         digits_min: the minimum number of digits before the point.
         scale_min, scale_max: the minimum and maximum number of digits after the point.
+        thousands: how often the number is divided by 1,000.
 
     >>> NumberFormat.parse("#,##0.00 EUR").write(Decimal("-1234.505"))
     '-1,234.51 EUR'
@@ -87,6 +89,7 @@ class NumberFormat:
     digits_min: int
     scale_min: int
     scale_max: int
+    thousands: int = 0
 
     @classmethod
     def parse(cls, text: str) -> NumberFormat:
@@ -97,16 +100,24 @@ class NumberFormat:
         """
         found = _PATTERN.fullmatch(text)
         if found is None:
-            raise FormatError(f"{text!r} is not a valid number format; use one such as `#,##0.00` or `0.0%`")
+            raise FormatError(
+                f'{text!r} is not a valid number format; use one such as `#,##0.00`, `0.0%` or `#,##0,"k"`. Text with'
+                ' digits or any of `# . , ; _ * ? @ [ ]` needs double quotes, and a quote itself is `\\"`'
+            )
+        percent_signs = _LITERAL.sub("", found["before"] + found["after"]).count("%")
+        if percent_signs > 1:
+            raise FormatError(f"{text!r} is not a valid number format; a second `%` needs double quotes")
         fraction = found["fraction"] or ""
+        point = "." if found["fraction"] == "" else ""  # without digits after it, as in an ordinal number
         return cls(
-            _QUOTED.sub(r"\1", found["before"]),
-            _QUOTED.sub(r"\1", found["after"]),
+            _unquote(found["before"]),
+            point + _unquote(found["after"]),
             "," in found["whole"],
-            "%" in found["before"] + found["after"],
+            percent_signs == 1,
             found["whole"].count("0"),
             fraction.count("0"),
             len(fraction),
+            len(found["commas"]),
         )
 
     def write(self, value: object) -> str | None:
@@ -118,7 +129,7 @@ class NumberFormat:
         with localcontext(prec=400):  # the largest double has 309 digits
             # The shortest text of a double is the number that people expect: 2.675, not a little less.
             number = Decimal(repr(value) if isinstance(value, float) else value) * (100 if self.percent else 1)
-            rounded = number.quantize(Decimal(1).scaleb(-self.scale_max), ROUND_HALF_UP)
+            rounded = number.scaleb(-3 * self.thousands).quantize(Decimal(1).scaleb(-self.scale_max), ROUND_HALF_UP)
         sign = "-" if rounded < 0 else ""
         return f"{sign}{self.before}{self._digits(rounded.copy_abs())}{self.after}"
 
@@ -131,9 +142,17 @@ class NumberFormat:
         return f"{whole}.{fraction}" if fraction else whole or "0"
 
 
-_QUOTED = re.compile(r'"([^"%]*)"')
-_TEXT = r'(?:"[^"%]*"|[^#0.,;"])*|[^#0.,;]*'  # a quote without a partner is a sign, as of inches
+def _unquote(text: str) -> str:
+    return _LITERAL.sub(lambda literal: literal[1] or literal[2] or "", text)
+
+
+# The Studio has the same patterns in format.js.
+_LITERAL = re.compile(r'"([^"]*)"|\\(.)')
+# Spreadsheets give the other signs a meaning that is not implemented, such as colours, padding and fractions.
+_TEXT = r'(?:"[^"]*"|\\.|[A-Za-z][1-9]?|[^A-Za-z#0-9.,;"\\_*?@\[\]])*'
+# A comma just before the point is refused, because spreadsheets do not agree on it.
 _PATTERN = re.compile(
-    rf"(?P<before>{_TEXT})(?=[#0,]*\.?[#0])(?P<whole>[#,]*[0,]*)(?:\.(?P<fraction>0*#*))?(?P<after>{_TEXT})"
+    rf"(?P<before>{_TEXT})(?=\.?[#0])(?P<whole>(?:#(?:,*#)*(?:,*0)*|0(?:,*0)*)?)"
+    rf"(?:\.(?P<fraction>0*#*))?(?P<commas>(?<!\.),+|)(?P<after>{_TEXT})"
 )
 _THOUSANDS = re.compile(r"(?<=\d)(?=(?:\d{3})+\Z)")

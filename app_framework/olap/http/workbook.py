@@ -309,9 +309,9 @@ def _convert_number_format(format_: NumberFormat) -> str:
         whole = whole.rjust(4, "#")
         whole = f"{whole[:-3]},{whole[-3:]}"
     fraction = "0" * format_.scale_min + "#" * (format_.scale_max - format_.scale_min)
-    return (
-        f"{_escape_literal(format_.before)}{whole}{'.' if fraction else ''}{fraction}{_escape_literal(format_.after)}"
-    )
+    number = f"{whole}{'.' if fraction else ''}{fraction}{',' * format_.thousands}"
+    text = f"{_escape_literal(format_.before)}{number}{_escape_literal(format_.after)}"
+    return text.replace("\\%", "%", 1) if format_.percent else text
 
 
 def _convert_time_format(text: str) -> str:
@@ -324,4 +324,4 @@ def _convert_time_format(text: str) -> str:
 
 
 def _escape_literal(text: str) -> str:
-    return "".join(sign if sign == "%" else f"\\{sign}" for sign in text)
+    return "".join(f"\\{sign}" for sign in text)

@@ -12,7 +12,9 @@ from hypothesis import example, given, strategies as st
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.database.model.datatype import DataType
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
+from app_framework.olap.http.workbook import _convert_number_format
 from app_framework.olap.model.expressions import FormatError, NumberFormat, read_format
+from tests._internal.text.number_formats import REFUSED_FORMATS, SPREADSHEET_FORMATS
 
 
 @pytest.mark.slow
@@ -23,13 +25,27 @@ from app_framework.olap.model.expressions import FormatError, NumberFormat, read
         ("0.00", Decimal("2.5"), "2.50"), ("0.00", 2.675, "2.68"), ("0.00", -0.001, "0.00"), ("0.##", 1.5, "1.5"),
         ("0.##", 2, "2"), ("#.##", 0.25, ".25"), ("#", 0, "0"), ("000", 7, "007"), ("0,000", 7, "0,007"),
         ("0.0%", 0.1234, "12.3%"), ("$ #,##0.00", 1e6, "$ 1,000,000.00"), ("0 min", 3, "3 min"),
-        ('0.00 "EUR"', 2, "2.00 EUR"), ('"Fr. "0" #0;"', -2, "-Fr. 2 #0;"), ('0"', 2, '2"'), ('"0"', 2, '"2"'),
+        ('0.00 "EUR"', 2, "2.00 EUR"), ('"Fr. "0" #0;"', -2, "-Fr. 2 #0;"), (r'0\"', 2, '2"'), ("0.", 2, "2."),
         ("0.0#", 1.25, "1.25"), ("0", 2**63, "9223372036854775808"), ("0", 1e300, f"{10**300}"),
         ("0", float("nan"), None), ("0", float("-inf"), None), ("0", None, None), ("0", True, None), ("0", "x", None),
     ],
 )  # fmt: skip
 def test_a_number_is_written_by_its_pattern(pattern: str, value: object, text: str | None) -> None:
     assert NumberFormat.parse(pattern).write(value) == text
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("pattern", "value", "text", "in_workbook"), SPREADSHEET_FORMATS)
+def test_a_format_means_what_it_means_in_a_spreadsheet(pattern: str, value: float, text: str, in_workbook: str) -> None:
+    assert NumberFormat.parse(pattern).write(value) == text
+    assert _convert_number_format(NumberFormat.parse(pattern)) == in_workbook
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("pattern", REFUSED_FORMATS)
+def test_signs_with_another_meaning_in_a_spreadsheet_are_refused(pattern: str) -> None:
+    with pytest.raises(FormatError, match="double quotes"):
+        NumberFormat.parse(pattern)
 
 
 @pytest.mark.slow

@@ -217,7 +217,7 @@ def test_a_format_is_followed_or_refused(page):
     frame = show(page, formats={"revenue": '"Fr. "#,##0.00 "p.a."'}, period={"range": None})
     expect(read_number(frame)).to_have_text(f"Fr. {find_total(*PRODUCTS['alp']):,}.00 p.a.")
     expect(frame.locator(".ytick").last).to_have_text(re.compile(r"^Fr\. \d+ p\.a\.$"))
-    for pattern in ["#,##0, k€", "0,00 €", '0"%"', '0 "EUR', "#,##0_)", "[Red]0", r"0\k", "0 kr."]:
+    for pattern in ["0,00 €", "0%%", '0 "EUR', "#,##0_)", "[Red]0", "0 kr."]:
         assert (page.evaluate(UPDATE, {"formats": {"revenue": pattern}}) or [])[:2] == ["TypeError", "formats"], pattern
 
 

@@ -1,5 +1,5 @@
 // Turns series into a figure of plotly.js. client/charts.py follows the same rules for notebooks.
-import { numberFormat, writerOf } from "../pivot/model/format.js";
+import { isPercent, numberFormat, writerOf } from "../pivot/model/format.js";
 import { shortenAll } from "../pivot/model/labels.js";
 import { GAIN, LOSS, NEUTRAL, colorAt, withAlpha } from "./colors.js";
 import { escapeText } from "./library.js";
@@ -41,8 +41,9 @@ const selectionsOf = ({ names, membersOf }, series) => names.map((_, at) => JSON
 const withSelections = (chart, series) => (chart.membersOf ? { customdata: selectionsOf(chart, series) } : {});
 
 const valueAxis = (field, values = []) => {
-  const [before, after] = unitOf(field).map(escapeText);
-  const unit = (before + after).includes("%") ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
+  // Ticks are not divided as by the format #,##0,"k", so they cannot have its unit.
+  const [before, after] = numberFormat(field.format ?? "")?.thousands ? ["", ""] : unitOf(field).map(escapeText);
+  const unit = isPercent(field.format) ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
   return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true, ...plainTicks() };
 };
 

@@ -1,6 +1,6 @@
 // Applies the options of `embed` to a dashboard, and refuses those that do not fit it. client.js has checked their types.
 import { withFields } from "../overview/cubes.js";
-import { QUOTED, numberFormat } from "../pivot/model/format.js";
+import { LITERAL, numberFormat } from "../pivot/model/format.js";
 import { translate } from "../pivot/model/language.js";
 import { fromHash } from "../pivot/model/layout.js";
 import { dateOf, isPeriod } from "../pivot/period/period.js";
@@ -49,13 +49,13 @@ const checkScope = async (option, cube, layout) => {
   });
 };
 
-// Signs that mean more in a spreadsheet than here, such as the comma that divides by 1,000. A model may have them, as text.
-const UNSUPPORTED = /["\\_*?@[\]]|,(?![#0]{3}(?![#0]))/;
+// A comma before other than three digits, as in 0,00. It would group thousands, but is meant as a decimal point.
+const DECIMAL_COMMA = /,(?=[#0])(?![#0]{3}(?![#0]))/;
 
 const checkFormats = (formats, measures, isComplete) => {
   for (const [name, format] of Object.entries(formats)) {
-    const isSupported = numberFormat(format) && !UNSUPPORTED.test(format.replace(QUOTED, " "));
-    if (!isSupported) throw new OptionError("formats", `\u201c${format}\u201d is no number format such as #,##0.00 "kr.". A comma only groups thousands, text with punctuation needs double quotes, and % cannot be quoted.`);
+    const isSupported = numberFormat(format) && !DECIMAL_COMMA.test(format.replace(LITERAL, " "));
+    if (!isSupported) throw new OptionError("formats", `\u201c${format}\u201d is no number format such as #,##0.00 "kr.". The decimal sign is a point, and text with digits or punctuation needs double quotes.`);
     if (isComplete && !measures.includes(name)) throw new OptionError("formats", `The dashboard has no measure \u201c${name}\u201d.`);
   }
 };

@@ -2,7 +2,7 @@
 //
 // It needs no chart library, whose start takes longer than the whole overview. The drawing stretches with its place.
 import { el } from "../pivot/dom.js";
-import { writerOf } from "../pivot/model/format.js";
+import { isPercent, writerOf } from "../pivot/model/format.js";
 import { locale, say } from "../pivot/model/language.js";
 
 const SIZE = 1000;
@@ -30,7 +30,7 @@ const formatOf = (Format, options) => {
   const key = JSON.stringify([locale, options]);
   return formats.get(key) ?? formats.set(key, new Format(locale, options)).get(key);
 };
-const writeTick = (value, { format }) => formatOf(Intl.NumberFormat, { maximumSignificantDigits: 3, notation: "compact", ...(format?.includes("%") ? { style: "percent" } : {}) }).format(value);
+const writeTick = (value, { format }) => formatOf(Intl.NumberFormat, { maximumSignificantDigits: 3, notation: "compact", ...(isPercent(format) ? { style: "percent" } : {}) }).format(value);
 const writeLabel = ({ day, name }, grain, isLong) => {
   if (grain === "quarter" || grain === "year") return name;
   return formatOf(Intl.DateTimeFormat, { timeZone: "UTC", calendar: "gregory", month: "short", ...(grain === "month" || isLong ? { year: "numeric" } : { day: "numeric" }) }).format(new Date(day));

@@ -4,8 +4,10 @@ import { cacheByLocale, isEmbedded, locale, say } from "./language.js";
 
 export const NOT_AVAILABLE = "N/A";
 
-export const QUOTED = /"([^"%]*)"/g;
-const NUMBER = /^((?:"[^"%]*"|[^#0.,;"])*|[^#0.,;]*)(?=[#0,]*\.?[#0])([#,]*[0,]*)(?:\.(0*#*))?((?:"[^"%]*"|[^#0.,;"])*|[^#0.,;]*)$/;
+// The same patterns as in format.py.
+export const LITERAL = /"([^"]*)"|\\(.)/g;
+const TEXT = /(?:"[^"]*"|\\.|[A-Za-z][1-9]?|[^A-Za-z#0-9.,;"\\_*?@[\]])*/.source;
+const NUMBER = new RegExp(`^(${TEXT})(?=\\.?[#0])((?:#(?:,*#)*(?:,*0)*|0(?:,*0)*)?)(?:(?:\\.(0+#*|#+))?(,*)|(\\.))(${TEXT})$`);
 const INTEGER = /^u?(big|huge|small|tiny)?int/;
 const grouping = cacheByLocale(() => new Intl.NumberFormat(locale, { useGrouping: true }));
 export const findSigns = cacheByLocale(() => ({ group: ",", ...Object.fromEntries(grouping().formatToParts(12_345.5).map(({ type, value }) => [type, value])) }));
@@ -27,9 +29,10 @@ const rounded = ({ digits, scale }, most) => {
   return String(BigInt(digits.slice(0, cut) || "0") + (digits[cut] >= "5" ? 1n : 0n));
 };
 
-const write = (value, { before, after, grouped, percent, whole, least, most }) => {
+const write = (value, { before, after, grouped, percent, thousands = 0, whole, least, most }) => {
   const number = digitsOf(value);
   if (percent) number.scale -= 2;
+  number.scale += 3 * thousands;
   const digits = rounded(number, most).replace(/^0+/, "").padStart(most, "0");
   let integer = digits.slice(0, digits.length - most).padStart(whole, "0");
   if (grouped) integer = locale && /^[1-9]/.test(integer) ? grouping().format(BigInt(integer)) : integer.replace(THOUSANDS, findSigns().group);
@@ -42,11 +45,16 @@ const write = (value, { before, after, grouped, percent, whole, least, most }) =
 export const numberFormat = (pattern) => {
   const found = NUMBER.exec(pattern);
   if (!found) return null;
-  const [, before, digits, fraction = "", after] = found.map((part) => part?.replace(QUOTED, "$1"));
+  const [, before, digits, fraction = "", commas = "", point = "", after] = found;
+  const percentSigns = (before + after).replace(LITERAL, "").split("%").length - 1;
+  if (percentSigns > 1) return null;
+  const unquote = (text) => text.replace(LITERAL, "$1$2");
   const least = fraction.replaceAll("#", "").length;
-  const percent = (before + after).includes("%");
-  return { before, after, grouped: digits.includes(","), percent, whole: digits.replace(/[^0]/g, "").length, least, most: fraction.length };
+  return { before: unquote(before), after: point + unquote(after), grouped: digits.includes(","), percent: percentSigns === 1, thousands: commas.length, whole: digits.replace(/[^0]/g, "").length, least, most: fraction.length };
 };
+
+// Whether a format shows a share as a hundred times its value. A quoted % is only text.
+export const isPercent = (format) => Boolean(format && numberFormat(format)?.percent);
 
 // Without a format, a double has two decimal places, or three digits that count if it is small.
 const isNumber = (value) => value !== null && value !== "" && Number.isFinite(Number(value));
@@ -136,7 +144,7 @@ export const writeDay = (day) => (isEmbedded ? writeDays({ from: day, to: day })
 // ---- fields ----
 
 // A caption such as "Late, %" is that of a value in percent.
-export const findPointsPerUnit = ({ format, caption }) => (format?.includes("%") ? 100 : Number(/(, |\()%/.test(caption)));
+export const findPointsPerUnit = ({ format, caption }) => (isPercent(format) ? 100 : Number(Boolean(format?.includes("%")) || /(, |\()%/.test(caption)));
 
 // Returns the function that writes the values of a field of the cube. A measure without a value is empty.
 export const writerOf = (field) => {
@@ -175,7 +183,7 @@ export const isNumeric = (type) => !type.endsWith("[]") && (INTEGER.test(type) |
 
 // Returns a number as a reader types it: with all digits and the signs of the reader's language.
 export const editable = (value, { format }) => {
-  const isPart = format?.includes("%");
+  const isPart = isPercent(format);
   const { negative, digits, scale } = digitsOf(value);
   const all = write({ toString: () => `${negative ? "-" : ""}${digits}e${(isPart ? 2 : 0) - scale}` }, { before: "", after: "", grouped: false, percent: false, whole: 1, least: 0, most: Math.max(0, scale - (isPart ? 2 : 0)) });
   return isPart ? `${all}%` : all;
@@ -184,17 +192,19 @@ export const editable = (value, { format }) => {
 // Reads a number that was typed as the page writes it: `1,000` in English, `1.000` in German. One that a browser would round stays
 // a text.
 export const readNumber = (typed, { type, format, caption }) => {
-  const { before = "", after = "" } = (format && numberFormat(format)) || {};
+  const { before = "", after = "", thousands = 0 } = (format && numberFormat(format)) || {};
   const { group, decimal } = findSigns();
   const text = typed.trim().replace(before.trim(), "").replace(/\u2212/g, "-");
-  const bare = (after.trim() && text.endsWith(after.trim()) ? text.slice(0, -after.trim().length) : text).replace("%", "").replace(/[\s\u00a0\u202f]/g, group.trim() ? "" : " ").trim();
+  const hasUnit = Boolean(after.trim()) && text.endsWith(after.trim());
+  const bare = (hasUnit ? text.slice(0, -after.trim().length) : text).replace("%", "").replace(/[\s\u00a0\u202f]/g, group.trim() ? "" : " ").trim();
   const [whole, fraction, ...more] = bare.split(decimal);
   const groups = whole.split(group.trim() || " ");
   const isGrouped = groups.length === 1 || groups.every((each, at) => (at ? /^\d{3}$/ : /^-?\d{1,3}$/).test(each));
-  const exact = groups.join("") + (fraction ? `.${fraction}` : "");
-  if (more.length || !isGrouped || !/^-?\d+(\.\d+)?$/.test(exact)) throw new Error(say("\u201c{text}\u201d is not a number. Write it as in the table, such as {example}.", { text: typed, example: writeDouble(1234.5) }));
-  if (INTEGER.test(type) && fraction) throw new Error(say("{field} has whole numbers only.", { field: caption }));
-  if (format?.includes("%")) return Number((Number(exact) / 100).toPrecision(15));
+  const shown = groups.join("") + (fraction ? `.${fraction}` : "");
+  if (more.length || !isGrouped || !/^-?\d+(\.\d+)?$/.test(shown)) throw new Error(say("\u201c{text}\u201d is not a number. Write it as in the table, such as {example}.", { text: typed, example: writeDouble(1234.5) }));
+  const exact = hasUnit && thousands ? String(subtract(`${shown}e${3 * thousands}`, 0)) : shown; // 12k is 12,000
+  if (INTEGER.test(type) && exact.includes(".")) throw new Error(say("{field} has whole numbers only.", { field: caption }));
+  if (isPercent(format)) return Number((Number(exact) / 100).toPrecision(15));
   return String(Number(exact)) === exact ? Number(exact) : exact;
 };
 
