@@ -133,16 +133,11 @@ def plain(value: object) -> object:
 
 
 def _plain(value: float | Decimal | date) -> object:
-    """Return a number, date or time as JSON writes it.
-
-    Midnight is written as a date, which levels of dates and of times accept: data frames have dates as times.
-    """
+    """Return a number, date or time as JSON writes it."""
     if isinstance(value, float):
         return value
     if isinstance(value, datetime) and getattr(value, "nanosecond", False):
         _refuse(value, "times have microseconds")
-    if isinstance(value, datetime) and value.tzinfo is None and value.time() == time():
-        return value.date().isoformat()
     return str(value) if isinstance(value, Decimal) else value.isoformat()
 
 
@@ -154,7 +149,8 @@ def _convert_foreign_value(value: Any) -> Any:
         moment = value.astype("datetime64[us]")
         if moment != value and moment == moment:  # NaT differs from itself
             _refuse(value, "times have microseconds")
-        return json_value(moment.item())
+        is_day = str(value.dtype) == "datetime64[D]"
+        return json_value((value if is_day else moment).item())
     dimensions = getattr(value, "ndim", None)
     if dimensions == 0 and hasattr(value, "item"):
         plain = value.item()

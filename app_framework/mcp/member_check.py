@@ -32,6 +32,7 @@ from app_framework.olap.query import (
     member_text,
     parse_member,
 )
+from app_framework.olap.whole_days import read_bare_day, spell_out_range
 from app_framework.web.access import AccessCheck
 
 REPORTED_MAX = 5
@@ -112,6 +113,8 @@ class MemberCheck:
             return []
         wanted: dict[object, None] = {}
         for member in filter_.members:
+            if read_bare_day(member, kind):  # it is a range, and a day without rows is no wrong guess
+                continue
             with suppress(MemberError):
                 wanted[parse_member(in_time_zone(member, kind, self._time_zone or ""), kind)] = None
         if not wanted:
@@ -131,6 +134,7 @@ class MemberCheck:
         return {row[0] for row in (await self._manager.query(self._cube, query)).rows}
 
     async def _check_range(self, field: str, level: str, kind: DataType, between: Between) -> list[str]:
+        between = spell_out_range(between, kind)
         try:
             low, high = (None if bound is None else parse_member(bound, kind) for bound in (between.low, between.high))
         except MemberError:

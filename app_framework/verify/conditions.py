@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, time
 from decimal import Decimal
+from typing import Any
 from uuid import UUID
 
 from app_framework.database.model.quoting import literal
@@ -16,6 +18,7 @@ from app_framework.verify.trees.tree_model import NaiveTreeModel
 BOUNDS = {"from": ">=", "above": ">", "to": "<=", "below": "<"}
 LATER = ("to", "below")
 """The ends of a range that lie in the future of its members."""
+_DAY = re.compile(r"\d{4}-\d\d-\d\d")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +63,10 @@ def _condition(model: NaiveTreeModel, name: str, wanted: object) -> NaiveConditi
     if isinstance(wanted, Mapping) and "path" in wanted:
         levels = model.hierarchies[model.hierarchy(name)]
         paths = [
-            " AND ".join(same(level.column, written(member)) for level, member in zip(levels, path, strict=False))
+            " AND ".join(
+                same(_write_compared(level, member), written(member))
+                for level, member in zip(levels, path, strict=False)
+            )
             for path in wanted["path"]
         ]
         read = levels[: max([1, *map(len, wanted["path"])])]
@@ -95,11 +101,11 @@ def _build_level_condition(level: NaiveLevel, wanted: object) -> NaiveCondition:
     if not isinstance(wanted, Mapping):
         members = wanted if isinstance(wanted, list | tuple) else [wanted]
         is_dated = bool(level.family in TIMES and members and None not in members)
-        bounds = (("from", min(members)), ("to", max(members))) if is_dated else ()
-        return NaiveCondition(_write_any_of(column, members), frozenset([level]), bounds)
+        bounds = _find_ends(level, members) if is_dated else ()
+        return NaiveCondition(_write_any_of(level, members), frozenset([level]), bounds)
     if "not" in wanted:
         left_out = wanted["not"]
-        sql = f"NOT {_write_any_of(column, left_out if isinstance(left_out, list | tuple) else [left_out], known=True)}"
+        sql = f"NOT {_write_any_of(level, left_out if isinstance(left_out, list | tuple) else [left_out], known=True)}"
         return NaiveCondition(sql, frozenset([level]))
     if "prefix" in wanted:
         return NaiveCondition(f"starts_with({column}, {written(wanted['prefix'])})", frozenset([level]))
@@ -111,20 +117,48 @@ def _build_level_condition(level: NaiveLevel, wanted: object) -> NaiveCondition:
 
 
 def _build_range(level: NaiveLevel, bounds: tuple[tuple[str, object], ...]) -> NaiveCondition:
-    sql = " AND ".join(f"{level.column} {BOUNDS[key]} {written(bound)}" for key, bound in bounds if bound is not None)
+    sql = " AND ".join(
+        f"{_write_compared(level, bound)} {BOUNDS[key]} {written(bound)}" for key, bound in bounds if bound is not None
+    )
     # An end that is null is none, but a row without a member is not in any range.
     return NaiveCondition(sql or f"{level.column} IS NOT NULL", frozenset([level]), bounds)
 
 
-def _write_any_of(column: str, members: Iterable[object], *, known: bool = False) -> str:
+def _is_day(level: NaiveLevel, value: object) -> bool:
+    """Return whether a value is a day without a time, and the level has times."""
+    is_written = isinstance(value, str) and _DAY.fullmatch(value) is not None
+    return level.family in ("timestamp", "zoned") and (type(value) is date or is_written)
+
+
+def _write_compared(level: NaiveLevel, value: object) -> str:
+    """Return what a value is compared with. A day means the whole day, so that is the date of a timestamp."""
+    return f"CAST({level.column} AS DATE)" if _is_day(level, value) else level.column
+
+
+def _find_ends(level: NaiveLevel, members: Sequence[Any]) -> tuple[tuple[str, object], ...]:
+    """Return the bounds around some dates or times. A day ends after all of its times."""
+    if not any(_is_day(level, member) for member in members):
+        return ("from", min(members)), ("to", max(members))
+    texts = {member: str(member).replace(" ", "T") for member in members}
+    last = max(members, key=lambda member: texts[member] + ("T24" if _is_day(level, member) else ""))
+    return ("from", min(members, key=texts.__getitem__)), ("to", last)
+
+
+def _write_any_of(level: NaiveLevel, members: Iterable[object], *, known: bool = False) -> str:
     """Return the condition that a row has one of some members. With `known`, it is never null, so it can be negated."""
     members = list(members)
-    listed = [written(member) for member in members if member is not None]
-    parts = [f"{column} IN ({', '.join(listed)})" if len(listed) > 1 else f"{column} = {listed[0]}"] if listed else []
+    by_column: dict[str, list[str]] = {}
+    for member in members:
+        if member is not None:
+            by_column.setdefault(_write_compared(level, member), []).append(written(member))
+    parts = [
+        f"{column} IN ({', '.join(listed)})" if len(listed) > 1 else f"{column} = {listed[0]}"
+        for column, listed in by_column.items()
+    ]
     if None in members:
-        parts.append(f"{column} IS NULL")
-    elif known and listed:
-        parts = [f"coalesce({parts[0]}, false)"]
+        parts.append(f"{level.column} IS NULL")
+    elif known:
+        parts = [f"coalesce({part}, false)" for part in parts]
     return f"({' OR '.join(parts)})" if len(parts) > 1 else "".join(parts) or "false"
 
 

@@ -223,7 +223,7 @@ MOMENT = datetime.fromisoformat("2025-01-01T05:30")
         (np.array(3), 3),
         (np.datetime64("2025-01-01"), "2025-01-01"),
         (np.array(["2025-01-01T05:30", "NaT"], dtype="datetime64[ns]"), ["2025-01-01T05:30:00", None]),
-        (pd.Timestamp("2025-01-01"), "2025-01-01"),
+        (pd.Timestamp("2025-01-01"), "2025-01-01T00:00:00"),
         (pd.Timestamp(MOMENT, tz="UTC"), "2025-01-01T05:30:00+00:00"),
         (pd.NaT, None),
         (pd.NA, None),

@@ -24,6 +24,7 @@ schemas:
           Place: [country, city]
           Day: {date: left}
           Cancelled: [cancelled]
+          Start: {levels: {start: left}}
           Size: {levels: {size: {per: [airline], of: flights}}}
         measures:
           flights: {count: "*"}
@@ -82,6 +83,10 @@ def count(node: ApplicationContext, where: object, token: str = BOARD, **argumen
 )
 def test_a_missing_member_is_an_error(node: ApplicationContext, where: object, sentence: str) -> None:
     assert sentence in count(node, where)
+
+
+def test_a_day_among_timestamps_is_no_missing_member(node: ApplicationContext) -> None:
+    assert count(node, {"start": "2013-01-31"}) == 1
 
 
 def test_members_that_exist_may_have_no_rows_together(node: ApplicationContext) -> None:

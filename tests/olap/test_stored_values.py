@@ -71,12 +71,16 @@ def draw_numbers(kind: DataType, draw: Random) -> list[Point]:
 def draw_timestamps(kind: DataType, draw: Random) -> list[Point]:
     step = STEPS_NS.get(kind.sql, 1_000)
     second = datetime.fromisoformat("1960-01-01") + timedelta(seconds=draw.randrange(2 * 10**9))
-    points: list[Point] = [(step > 1, ["1500-01-01", date(1500, 1, 1)]), (True, ["1677-09-22"])]
+    points: list[Point] = [(step > 1, spell_midnight("1500-01-01")), (True, spell_midnight("1677-09-22"))]
     for nanoseconds in (0, 1, 1_000, 1_500, 1_000_000, 999_999_999):
         text = f"{second.isoformat()}.{nanoseconds:09}"
         zoned = [pd.Timestamp(text, tz=UTC).tz_convert("Asia/Tokyo"), f"{text}Z"] if kind.family == "zoned" else []
         points.append((nanoseconds % step == 0, [text, pd.Timestamp(text), *zoned]))
-    return [*points, (step > 1, ["2999-12-31", date(2999, 12, 31)])]
+    return [*points, (step > 1, spell_midnight("2999-12-31"))]
+
+
+def spell_midnight(day: str) -> list[Any]:
+    return [f"{day}T00:00", datetime.fromisoformat(day)]
 
 
 def draw_filters(points: list[Point], draw: Random) -> Iterator[tuple[Any, set[int]]]:

@@ -103,6 +103,15 @@ def test_a_row_is_found_and_shown_on_the_day_under_which_it_is_counted(http: htt
         assert result["rows"] == [[local.day, local.hour, local.isoformat(), 1]], where
 
 
+def test_a_day_is_whole_in_a_filter_and_its_midnight_in_sql(http: httpx.Client, local: datetime) -> None:
+    day = local.date().isoformat()
+    query = {"measures": ["calls"], "where": {"at": day}}
+    assert http.post("/cubes/calls/query", json=query).json()["rows"] == [[1]]
+    for test, count in [(f"= '{day}'", 0), (f"<= '{day}'", 0), (f"> '{day}'", 1), (f"NOT IN (DATE '{day}')", 1)]:
+        sql = {"sql": f'SELECT "at" FROM calls WHERE "at" {test} GROUP BY 1', "time-zone": ZONE}
+        assert len(http.post("/sql", json=sql).raise_for_status().json()["rows"]) == count, test
+
+
 def test_exports_and_rows_show_the_same_time(http: httpx.Client, local: datetime) -> None:
     query = "/cubes/calls/query?measures=calls&levels=at&format="
     sql = {"sql": 'SELECT "at" FROM calls GROUP BY 1', "time-zone": ZONE}

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from app_framework.olap.model.aggregation import AGGREGATIONS, describe_aggregations
+from tests._internal.text.number_formats import REFUSED_FORMATS, SPREADSHEET_FORMATS
 from tests.studio.scripts import Evaluate, ScriptError, run_scripts
 
 pytestmark = pytest.mark.slow
@@ -94,6 +95,24 @@ def test_two_filters_keep_what_both_keep(js: Evaluate) -> None:
     filters: list[object] = [1, None, [], [1, 2], [2, None], {"not": 1}, {"not": [2, None]}]
     for one, other in product(filters, repeat=2):
         assert keep(js("both(one, other)", one=one, other=other)) == keep(one) & keep(other)
+
+
+def test_a_format_means_what_it_means_in_a_spreadsheet(js: Evaluate) -> None:
+    for pattern, value, text, _ in SPREADSHEET_FORMATS:
+        assert js('writerOf({ type: "double", format })(value)', format=pattern, value=value) == text
+    assert js("formats.filter(numberFormat)", formats=REFUSED_FORMATS) == []
+
+
+def test_a_typed_number_is_scaled_only_by_the_unit_that_it_has(js: Evaluate) -> None:
+    for typed, pattern, value in [("1.5k", '0,"k"', 1500), ("1,500", '0,"k"', 1500), ("5%", '0"%"', 5)]:
+        assert js('readNumber(typed, { type: "int64", format })', typed=typed, format=pattern) == value
+    assert js("editable(5, { format })", format='0"%"') == "5"
+
+
+def test_a_time_within_a_filtered_day_passes_both_filters(js: Evaluate) -> None:
+    times = ["2025-03-31T16:40:00", "2025-04-01T00:00:00"]
+    assert js('[both("2025-03-31", times), both(times, "2025-03-31")]', times=times) == [times[:1]] * 2
+    assert js('both({ not: "2025-03-31" }, times)', times=times) == times[1:]
 
 
 def test_numbers_are_subtracted_compared_and_rounded_as_decimals(js: Evaluate) -> None:

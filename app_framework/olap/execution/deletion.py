@@ -32,6 +32,7 @@ from app_framework.olap.query import (
     parse_member,
     read_filter,
 )
+from app_framework.olap.whole_days import explain_ambiguous_day, find_ambiguous_day
 
 
 def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
@@ -121,6 +122,8 @@ def _convert_members(filter_: Filter, column: Column) -> In | NotIn | Between | 
         if column.type.family != "text":
             raise FilterShapeError(f"column {column.name!r} is {column.type.name}, not text")
         return filter_
+    if day := find_ambiguous_day(filter_, column.type):
+        raise FilterShapeError(explain_ambiguous_day(day, filter_, "a deletion"))
     if isinstance(filter_, Between):
         return replace(filter_, low=_member(filter_.low, column), high=_member(filter_.high, column))
     return type(filter_)(tuple(_member(member, column) for member in filter_.members))

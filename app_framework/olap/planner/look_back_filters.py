@@ -12,7 +12,7 @@ from datetime import date, timedelta
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import TIMES, TimeWindow
-from app_framework.olap.model.dimension import Condition, Level, Predicate, read_by
+from app_framework.olap.model.dimension import Condition, Level, Predicate, WholeDays, read_by
 from app_framework.olap.model.time_levels import decides, divides, is_placed
 from app_framework.olap.query import Between, In
 
@@ -64,6 +64,8 @@ def _move_end(dates: Between, moves: Sequence[DateShift]) -> object:
 
 def _find_dates_below(condition: Condition, walk: Walk) -> Between | None:
     """Return the dates that a filter on a level below that of a measure selects, None for other filters."""
+    if isinstance(condition, WholeDays) and condition.hull is not None:
+        condition = Predicate(read_by(condition)[0], condition.hull)
     if not isinstance(condition, Predicate) or not divides(condition.level, walk.level):
         return None
     if condition.level._names_period and condition.level.type.family not in TIMES:

@@ -13,6 +13,7 @@ from typing import Any
 
 from app_framework.database.engine.zone_rules import load_zone
 from app_framework.database.model.datatype import DataType
+from app_framework.olap.whole_days import read_bare_day
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, text_of, uncast
 from app_framework.sql_endpoint.translation.constants import Constants, reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
@@ -151,6 +152,8 @@ class FilterReader:
         except OverflowError:  # 'infinity' and other dates that Python does not have
             raise Unfit from None
         family = kind.family
+        if day := read_bare_day(value, kind):  # in SQL, a day is its midnight
+            return datetime.combine(day, time())
         if value is None or isinstance(value, str):
             return value
         if isinstance(value, datetime) and value.tzinfo is not None and family in ("date", "timestamp"):

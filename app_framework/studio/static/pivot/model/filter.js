@@ -16,12 +16,19 @@ export const membersOf = (filter) => {
 // Whether a filter lists members, to keep or to exclude them.
 export const listsMembers = (filter) => typeof filter !== "object" || filter === null || Array.isArray(filter) || "not" in filter;
 
+export const isDay = (value) => /^\d{4}-\d\d-\d\d$/.test(value);
+
+// Whether a value is a time of a day, which stands for all of its times in a filter.
+export const isWithinDay = (value, day) => isDay(day) && String(value).startsWith(`${day}T`);
+
 // Returns the filter that keeps what two lists of members both keep.
 export const both = (first, second) => {
   if (first === undefined) return second;
   const [kept, other] = [first, second].map(membersOf).sort((a, b) => a.isExcluded - b.isExcluded);
   if (kept.isExcluded) return { not: [...new Set([...kept.members, ...other.members])] };
-  return kept.members.filter((member) => other.members.includes(member) !== other.isExcluded);
+  const covers = ({ members }, member) => members.some((each) => each === member || isWithinDay(member, each));
+  const finer = other.isExcluded ? [] : other.members.filter((member) => kept.members.some((day) => isWithinDay(member, day)));
+  return [...new Set([...kept.members.filter((member) => covers(other, member) !== other.isExcluded), ...finer])];
 };
 
 // The same for the filters of several levels.

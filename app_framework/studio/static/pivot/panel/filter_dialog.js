@@ -1,7 +1,7 @@
 // The dialogs that filter by a level or a measure: some members, all but some, or a range. The members come from the cube.
 import { el, openForm, radio } from "../dom.js";
 import { entryOf } from "../model/entries.js";
-import { membersOf } from "../model/filter.js";
+import { isDay, isWithinDay, membersOf } from "../model/filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
 import { relativeFieldOf } from "../period/relative_field.js";
 import { MEMBERS_MAX, MemberSearch, namesOfList } from "./member_search.js";
@@ -11,7 +11,8 @@ const MISSING_NAMED = 5;
 
 // The input for a bound, and the function that reads it. Numbers are typed as the page writes them.
 const boundOf = (before, field) => {
-  const kind = /^timestamp/.test(field.type) ? "datetime-local" : /^(date|time)/.exec(field.type)?.[0];
+  const timeKind = isDay(before) ? "date" : "datetime-local"; // a day means the whole day, which no time could show
+  const kind = /^timestamp/.test(field.type) ? timeKind : /^(date|time)/.exec(field.type)?.[0];
   const value = before === undefined ? "" : kind ? String(before).replace(" ", "T").slice(0, 19) : editable(before, field);
   const input = el("input", { type: kind ?? "text", inputmode: kind ? null : "decimal", step: kind === "date" ? null : "1", value, autocomplete: "off", size: 12 });
   const read = () => (input.value === value ? before : input.value.trim() === "" ? undefined : kind ? input.value : readNumber(input.value, field));
@@ -23,7 +24,7 @@ const rangeOf = (before, field) => {
   const read = () => {
     const range = Object.fromEntries([["from", from.read()], ["to", to.read()]].filter(([, value]) => value !== undefined));
     if (!Object.keys(range).length) throw new Error(say("Enter a minimum or a maximum."));
-    if (range.from !== undefined && range.to !== undefined && compare(range.from, range.to, isNumeric(field.type)) > 0) throw new Error(say("The minimum is greater than the maximum."));
+    if (range.from !== undefined && range.to !== undefined && compare(range.from, range.to, isNumeric(field.type)) > 0 && !isWithinDay(range.from, range.to)) throw new Error(say("The minimum is greater than the maximum."));
     return range;
   };
   return { place: el("div", { class: "line" }, el("label", {}, say("From"), " ", from.input), el("label", {}, say("to"), " ", to.input)), read };
