@@ -113,6 +113,10 @@ class DayLevels:
         low, high = (datetime.combine(day, time()).isoformat() for day in (first, last + timedelta(1)))
         return Between(low, high, below=True)
 
+    def span_first_level(self, day: date) -> tuple[date, date]:
+        """Return the first and the last day of the year that the first of the parts has on a day."""
+        return _span(day, self.parts[0][1])
+
     def _cover(self, day: date, last: date) -> Iterator[tuple[object, ...]]:
         """Yield the shortest paths that cover the days."""
         while day <= last:

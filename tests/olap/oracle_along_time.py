@@ -19,7 +19,7 @@ from functools import cache, cached_property
 from itertools import product
 from typing import Any
 
-from tests.olap.oracle import passes, ratio, total
+from tests.olap.oracle import passes as passes_filter, ratio, total
 
 Value = Any
 Row = Mapping[str, Value]
@@ -71,6 +71,21 @@ class Move:
         member = member_of(self.level, {"day": later})
         ahead = self.by.months < 0 or self.by.days < 0
         return None if (member < self.end if ahead else member > self.end) else later
+
+
+@dataclass(frozen=True)
+class Either:
+    """A filter that one more member passes."""
+
+    wanted: Value
+    member: Value
+
+
+def passes(member: Value, wanted: Value) -> bool:
+    """Return whether a member passes a filter."""
+    if isinstance(wanted, Either):
+        return member == wanted.member or passes_filter(member, wanted.wanted)
+    return passes_filter(member, wanted)
 
 
 @dataclass(frozen=True)
@@ -168,6 +183,13 @@ class Measure:
     combines: tuple[str, ...] = ()  # the measures of a formula or a filter
     carries: bool = False  # whether it reads other days of the calendar
     reaches: bool = False  # whether it has values from other times in cells without rows, although it does not carry
+    of: str = ""  # the measure that a calculation reads
+    is_around: bool = False  # whether it adds a row only where that measure does, as a share or a total
+    keeps_counts: bool = False  # whether it is a count if that measure is
+    adds_rows: bool = False  # whether a result has its cells without rows
+    hierarchy: frozenset[str] = frozenset()  # the levels of which it reads other members
+    fixes: tuple[str, ...] = ()  # the levels of which `at` names a member
+    move: tuple[Period, str] | None = None  # the period and the level of a `date_shift`
 
 
 @dataclass
@@ -176,7 +198,7 @@ class Oracle:
 
     rows: Sequence[Row]
     levels: Mapping[str, Callable[[Row], Value]]
-    measures: Mapping[str, Measure]
+    measures: dict[str, Measure]
     _known: dict[tuple[str, ...], tuple[Any, frozenset[Any]]] = field(default_factory=dict)
     _rows: dict[str, list[Row]] = field(default_factory=dict)
     _places: dict[tuple[str, str], set[int]] = field(default_factory=dict)
@@ -188,11 +210,101 @@ class Oracle:
     ) -> dict[tuple[Value, ...], tuple[Value, ...]]:
         """Return the numbers of each row of a result by the number of levels that are shown, and their members."""
         counts = {"none": [len(levels)], "grand": [len(levels), 0], "all": range(len(levels), -1, -1)}[totals]
-        return {
-            (count, *cell.members.values()): tuple(self.value(name, cell) for name in measures)
-            for count in counts
-            for cell in self.cells(Cell({}, where), levels[:count])
-        }
+        details = self.list_shown(measures, levels, where)
+        found = {}
+        for count in counts:
+            above = [Cell({level: cell.members[level] for level in levels[:count]}, where) for cell in details]
+            for cell in (*self.list_shown(measures, levels[:count], where), *above):
+                found[count, *cell.members.values()] = tuple(self.value(name, cell) for name in measures)
+        return found
+
+    def list_shown(self, measures: Sequence[str], levels: Sequence[str], where: Filters) -> list[Cell]:
+        """Return the cells that have rows, or in which a measure finds a value at another time."""
+        carried = {name: self._list_carried(name, where) for name in measures}
+        operands = [operand for found in carried.values() for operand in found]
+        ways = {way for name in operands for way in self._list_ways(name, where)}
+        cells = {cell.key: cell for cell in self.cells(Cell({}, where), levels)}
+        for way in {*ways, frozenset().union(*ways)} if ways and levels else ():
+            for cell in self._list_candidates(operands, way, levels, where):
+                if cell.key not in cells and any(
+                    any(self._finds_value(operand, cell) for operand in found) and self.value(name, cell) is not None
+                    for name, found in carried.items()
+                ):
+                    cells[cell.key] = cell
+        return [*cells.values()]
+
+    def _list_candidates(
+        self, measures: Sequence[str], way: frozenset[str], levels: Sequence[str], where: Filters
+    ) -> list[Cell]:
+        """Return all members that ever had rows, in each period that has some or that a shift fills."""
+        on_way = {name: where[name] for name in where if name in way}
+        chains = {(), *(chain for name in measures for chain in self._list_moves(name))}
+        shown = [level for level in levels if level in way]
+        periods = [cell.members for moves in chains for cell in self._list_periods(moves, shown, on_way)]
+        others = self.cells(Cell({}, _without(where, way)), [level for level in levels if level not in way])
+        both = ({**period, **other.members} for period, other in product(periods, others))
+        return [Cell({level: members[level] for level in levels}, where) for members in both]
+
+    def _list_periods(self, moves: tuple[Move, ...], levels: Sequence[str], where: Filters) -> list[Cell]:
+        """Return the periods with rows after some shifts. A single day or month reads the one before it."""
+        if not moves or not levels or {move.level for move in moves} != {levels[-1]}:
+            return self.cells(Cell({}, where, moves=moves), levels)
+        level = levels[-1]
+        known = {member_of(level, row) for row in self.rows}
+        found = []
+        for day in self.days_of(Cell({}, where)):
+            read = day
+            for move in moves:
+                read = move.by.before(read)
+            if member_of(level, {"day": read}) in known:
+                found.append(Cell({name: TIME[name]({"day": day}) for name in levels}, where))
+        return found
+
+    def _list_moves(self, name: str) -> list[tuple[Move, ...]]:
+        """Return the shifts through which a measure reads its rows, the outermost first."""
+        measure = self.measures[name]
+        inner = [chain for used in self._list_used(name) for chain in self._list_moves(used)] or [()]
+        return [(self.plan_move(*measure.move), *chain) for chain in inner] if measure.move else inner
+
+    def plan_move(self, by: Period, level: str) -> Move:
+        """Return a shift that ends with the rows of the cube."""
+        known = [member_of(level, row) for row in self.rows if row["day"] is not None] or [()]
+        return Move(by, level, min(known) if by.months < 0 or by.days < 0 else max(known))
+
+    def list_parts(self, name: str) -> list[Measure]:
+        """Return a measure with all that it is computed from."""
+        return [self.measures[name], *(part for used in self._list_used(name) for part in self.list_parts(used))]
+
+    def _list_used(self, name: str) -> tuple[str, ...]:
+        measure = self.measures[name]
+        return (measure.of,) if measure.of else measure.combines
+
+    def _list_ways(self, name: str, where: Filters) -> set[frozenset[str]]:
+        """Return the levels along which a measure brings values into cells without rows."""
+        measure = self.measures[name]
+        found = {way for used in self._list_used(name) for way in self._list_ways(used, where)}
+        if measure.adds_rows or {*measure.fixes} & {*TIME}:
+            found.add(frozenset(TIME))
+        return found | {frozenset([level]) for level in measure.fixes if level in where and level not in TIME}
+
+    def _list_carried(self, name: str, where: Filters) -> list[str]:
+        """Return a measure, or those in its formula, if it brings values from other times."""
+        measure = self.measures[name]
+        if measure.is_around or not measure.of:
+            return [operand for used in self._list_used(name) for operand in self._list_carried(used, where)]
+        return [name] if self._list_ways(name, where) else []
+
+    def is_carried(self, name: str, cell: Cell) -> bool:
+        """Return whether a measure is compared in a cell: if that has rows, or the measure may need none."""
+        return not cell.members or bool(self.rows_of(replace(cell, fixed=())) or self._list_ways(name, cell.where))
+
+    def _finds_value(self, name: str, cell: Cell) -> bool:
+        """Return whether a measure finds something for a cell without rows. A count of 0 finds nothing."""
+        measure = self.measures[name]
+        while measure.keeps_counts:
+            measure = self.measures[measure.of]
+        value = self.value(name, cell)
+        return value is not None and not (measure.counts and value == 0)
 
     def value(self, name: str, cell: Cell) -> Value:
         """Return a measure in a cell."""
@@ -297,6 +409,18 @@ class Oracle:
         found = (cell.at(each.members) for each in self.cells(ever, more))
         return [each for each in found if self.rows_of(each) or self.has_value(name, each)]
 
+    def list_valued(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
+        """Return the periods within a cell in which a measure has a value. A balance needs no rows there."""
+        operands = self._list_carried(name, {})
+        periods = self.cells(cell.of_time() if operands else cell, levels)
+        found = [cell.at(period.members) for period in periods]
+        found = [
+            one
+            for one in found
+            if self.rows_of(replace(one, fixed=())) or any(self._finds_value(each, one) for each in operands)
+        ]
+        return [one for one in found if self.value(name, one) is not None]
+
     def list_periods(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
         """Return the periods within a cell that have rows, or a value of a measure from other days, in their order."""
         if not self.looks_along(name):
@@ -319,7 +443,15 @@ class Oracle:
         return self._once(key, find) if known else []  # type: ignore[no-any-return]
 
     def last_day(
-        self, of: str, level: str, cell: Cell, account: Cell, *, earlier: bool = False, before: bool = False
+        self,
+        of: str,
+        level: str,
+        cell: Cell,
+        account: Cell,
+        *,
+        earlier: bool = False,
+        before: bool = False,
+        has_zero: bool = False,
     ) -> Member | None:
         """Return the last member of a level of time within a cell on which a measure has a value for an account.
 
@@ -327,7 +459,8 @@ class Oracle:
         `before`, it is always one before the cell.
         """
         dated = {member_of(level, {"day": day}) for day in self.days_of(cell)}
-        valued = self._once((of, level, account.key, str(earlier)), lambda: self._valued(of, level, account, earlier))
+        key = of, level, account.key, str((earlier, has_zero))
+        valued = self._once(key, lambda: self._valued(of, level, account, earlier, has_zero))
         if not dated:  # the member of rows without a date is the last one only where there is no other
             within = {member_of(level, row) for row in self.rows_of(replace(cell.of_time(), fixed=(), chosen=()))}
             return None if before else next(iter(within & valued if earlier else within), None)
@@ -338,10 +471,17 @@ class Oracle:
             (day for day in valued if None not in day and (day < first if before else day <= last)), default=None
         )
 
-    def _valued(self, of: str, level: str, account: Cell, needs_rows: bool) -> set[Member]:
+    def _valued(self, of: str, level: str, account: Cell, needs_rows: bool, has_zero: bool) -> set[Member]:
         """Return the members of a level of time at which a measure has a value for an account."""
         days = self.cells(account, path_of(level)) if needs_rows else self.list_periods(of, account, path_of(level))
-        return {tuple(day.members[name] for name in path_of(level)) for day in days if self.has_value(of, day)}
+        count = self.measures[of]
+        while count.keeps_counts and not count.adds_rows and not count.carries and not count.reaches:
+            count = self.measures[count.of]
+        if needs_rows and count.counts:  # the balance of a count has a value on each day with rows
+            days = [day for day in days if self.rows_of(day) and self.value(of, day) is not None]
+        else:
+            days = [day for day in days if self.value(of, day) is not None and (has_zero or self.has_value(of, day))]
+        return {tuple(day.members[name] for name in path_of(level)) for day in days}
 
 
 def _null_last(members: Iterable[Value]) -> list[tuple[bool, Value]]:
@@ -382,7 +522,7 @@ def closing(of: str, level: str, per: Sequence[str] = (), *, before: bool = Fals
         there = replace(there, only=frozenset(only), moves=())
         return oracle.value(of, there) if oracle.finds(there) else None
 
-    return Measure(compute, carries=True)
+    return Measure(compute, carries=True, of=of, keeps_counts=True, adds_rows=True, hierarchy=frozenset(TIME))
 
 
 def cumulative(
@@ -397,10 +537,16 @@ def cumulative(
 
     `ahead` says that the window contains later members.
     """
+    counts_members = not callable(window) and window != (None, 0)
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
+        shifted = oracle.measures[of]
+        if shifted.move and shifted.move[0].months and level == shifted.move[1] == "date" and not aggregate:
+            name = f"window {id(compute)} of {shifted.of}"  # it is the shift of the running total
+            oracle.measures[name] = cumulative(shifted.of, level, window, None, partition, ahead)
+            return date_shift(name, level, shifted.move[0]).compute(oracle, cell)
         if level not in cell.members or cell.moves:
-            last = oracle.last_day(of, level, cell, Cell({}, {}, cell.of_time().fixed))
+            last = oracle.last_day(of, level, cell, Cell({}, {}, cell.of_time().fixed), has_zero=counts_members)
             if last is None:
                 return None
             cell = on(last, level, cell, partition)
@@ -419,7 +565,9 @@ def cumulative(
         rows = frozenset(id(row) for other in seen for row in oracle.rows_of(other))
         return oracle.value(of, replace(cell.without(walked), only=rows))
 
-    return Measure(compute, carries=True)
+    return Measure(
+        compute, carries=True, of=of, keeps_counts=True, adds_rows=not counts_members, hierarchy=frozenset(TIME)
+    )
 
 
 def _seen(oracle: Oracle, of: str, level: str, cell: Cell, line: list[Cell], window: Window) -> list[Cell] | None:
@@ -434,7 +582,7 @@ def _seen(oracle: Oracle, of: str, level: str, cell: Cell, line: list[Cell], win
     places = [_null_last(other.members[name] for name in path_of(level) if name in other.members) for other in line]
     if window == (None, 0):
         return [other for other, there in zip(line, places, strict=True) if there <= here]
-    valued = [there for other, there in zip(line, places, strict=True) if oracle.has_value(of, other)]
+    valued = [there for other, there in zip(line, places, strict=True) if oracle.value(of, other) is not None]
     if here not in valued:
         return None
     first = 0 if window[0] is None else max(0, valued.index(here) + window[0])
@@ -457,15 +605,15 @@ def shift(
         if strict:
             line = [cell.at(each.members) for each in oracle.cells(Cell(kept, {}), walked)]
         else:
-            line = [each for each in oracle.cells(cell.without(walked).at(kept), walked) if oracle.has_value(of, each)]
+            line = oracle.list_valued(of, cell.without(walked).at(kept), walked)
         members = [{name: other.members[name] for name in walked} for other in line]
         mine = {name: cell.members[name] for name in walked}
         there = members.index(mine) - offset if mine in members else -1
-        if not 0 <= there < len(line) or not oracle.finds(line[there]):
+        if not 0 <= there < len(line) or not (oracle.finds(line[there]) or oracle.is_carried(of, line[there])):
             return None
         return oracle.value(of, line[there])
 
-    return Measure(compute, reaches=strict)
+    return Measure(compute, reaches=strict, of=of, keeps_counts=True, adds_rows=strict, hierarchy=frozenset(TIME))
 
 
 def date_shift(of: str, level: str, by: Period) -> Measure:
@@ -476,11 +624,9 @@ def date_shift(of: str, level: str, by: Period) -> Measure:
         finest = [name for name in TIME if name in {*cell.members, *({"date"} & {*cell.where})}][-1:]
         # A longer cell, one of which only some days are shown, or one that is moved already.
         if finest != [level] or level not in cell.members or cell.moves:
-            known = [member_of(level, row) for row in oracle.rows if row["day"] is not None]
-            if not known:
+            if all(row["day"] is None for row in oracle.rows):
                 return None
-            moved = replace(cell, moves=(*cell.moves, Move(by, level, min(known) if ahead else max(known))))
-            return oracle.read(of, moved)
+            return oracle.read(of, replace(cell, moves=(*cell.moves, oracle.plan_move(by, level))))
         start = start_of(level, cell)
         if start is None:
             return None
@@ -489,7 +635,9 @@ def date_shift(of: str, level: str, by: Period) -> Measure:
         there = there.at({name: TIME[name](row) for name in path_of(level) if name in cell.members})
         return oracle.read(of, there) if oracle.days_of(there) else None
 
-    return Measure(compute, carries=True)
+    return Measure(
+        compute, carries=True, of=of, keeps_counts=True, adds_rows=True, hierarchy=frozenset(TIME), move=(by, level)
+    )
 
 
 # -- all other measures ----------------------------------------------------------------------------------------------
@@ -504,11 +652,18 @@ def formula(compute: Callable[..., Value], *uses: str) -> Measure:
 
 
 def function(compute: Callable[[Value], Value], of: str) -> Measure:
-    return Measure(lambda oracle, cell: compute(oracle.value(of, cell)))
+    return Measure(
+        lambda oracle, cell: compute(oracle.value(of, cell)) if oracle.is_carried(of, cell) else None,
+        of=of,
+        is_around=True,
+    )
 
 
 def filtered(of: str, where: Filters) -> Measure:
-    return Measure(lambda oracle, cell: oracle.value(of, replace(cell, fixed=(*cell.fixed, where))), combines=(of,))
+    def compute(oracle: Oracle, cell: Cell) -> Value:
+        return oracle.value(of, replace(cell, fixed=(*cell.fixed, where)))
+
+    return Measure(compute, combines=(of,), of=of, keeps_counts=True)
 
 
 def at(of: str, members: Filters, hierarchy: Iterable[str]) -> Measure:
@@ -516,9 +671,15 @@ def at(of: str, members: Filters, hierarchy: Iterable[str]) -> Measure:
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
         there = replace(cell.without(hierarchy), moves=() if "year" in hierarchy else cell.moves)
+        there = replace(there, where=_without(cell.where, members))
+        if any(part.hierarchy & {*hierarchy} for part in oracle.list_parts(of)):  # it reads the cell of that member
+            is_compared = any(part.hierarchy & {*hierarchy} and not part.keeps_counts for part in oracle.list_parts(of))
+            joined = {name: Either(cell.where[name], members[name]) for name in members if name in cell.where}
+            there = replace(there, where={**there.where, **(joined if is_compared else {})}).at(members)
+            return oracle.value(of, there) if oracle.is_carried(of, there) else None
         return oracle.value(of, replace(there, fixed=(*cell.fixed, members), chosen=(*cell.chosen, members)))
 
-    return Measure(compute, reaches="year" in hierarchy)
+    return Measure(compute, reaches="year" in hierarchy, of=of, keeps_counts=True, fixes=(*members,))
 
 
 def ancestor(of: str, hierarchy: Sequence[str], *, parent: bool = False, share: bool = False) -> Measure:
@@ -529,23 +690,25 @@ def ancestor(of: str, hierarchy: Sequence[str], *, parent: bool = False, share: 
         above = oracle.value(of, cell.without(shown[-1:] if parent else shown))
         return ratio(oracle.value(of, cell), above) if share else above
 
-    return Measure(compute)
+    return Measure(compute, of=of, is_around=True, hierarchy=frozenset(hierarchy))
 
 
 def rank(of: str, hierarchy: Sequence[str]) -> Measure:
     def compute(oracle: Oracle, cell: Cell) -> Value:
-        mine = oracle.value(of, cell)
+        mine = oracle.value(of, cell) if oracle.is_carried(of, cell) else None
         others = [oracle.value(of, other) for other in _siblings(oracle, of, cell, hierarchy)]
         return None if mine is None else 1 + sum(other is not None and other > mine for other in others)
 
-    return Measure(compute)
+    return Measure(compute, of=of, hierarchy=frozenset(hierarchy))
 
 
 def siblings(of: str, hierarchy: Sequence[str], aggregate: Aggregate) -> Measure:
     def compute(oracle: Oracle, cell: Cell) -> Value:
+        if not oracle.is_carried(of, cell):
+            return None
         return over(aggregate, [oracle.value(of, other) for other in _siblings(oracle, of, cell, hierarchy)])
 
-    return Measure(compute)
+    return Measure(compute, of=of, is_around=True, hierarchy=frozenset(hierarchy))
 
 
 def _siblings(oracle: Oracle, of: str, cell: Cell, hierarchy: Sequence[str]) -> list[Cell]:
@@ -564,15 +727,16 @@ def per(of: str, levels: Sequence[str], aggregate: Aggregate) -> Measure:
         known = [each for each in finer if oracle.rows_of(each) or oracle.looks_at(of, each)]
         return over(aggregate, [oracle.value(of, each) for each in known])
 
-    return Measure(compute)
+    return Measure(compute, of=of)
 
 
 def extreme_member(of: str, level: str, *, largest: bool) -> Measure:
     """Return the member with the largest or the smallest value; the first one, if several have it."""
 
     def compute(oracle: Oracle, cell: Cell) -> Value:
-        cells = [each for each in oracle.list_rivals(of, cell, [level]) if oracle.value(of, each) is not None]
+        rivals = [each for each in oracle.list_rivals(of, cell, [level]) if oracle.is_carried(of, each)]
+        cells = [each for each in rivals if oracle.value(of, each) is not None]
         best = (max if largest else min)(cells, key=lambda each: oracle.value(of, each), default=None)
         return None if best is None else best.members[level]
 
-    return Measure(compute)
+    return Measure(compute, of=of)

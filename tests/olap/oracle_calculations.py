@@ -6,9 +6,10 @@ from calendar import monthrange
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
+from itertools import product
 from typing import Any
 
-from tests.olap.oracle import OracleCube, Row, Value, filters_of, ratio, total
+from tests.olap.oracle import ANY, OracleCube, Row, Value, filters_of, ratio, total
 
 Cell = Mapping[str, Value]
 """A cell: the levels that it shows, each with its member."""
@@ -22,6 +23,24 @@ SLICING = ("scenario", "currency")
 ORIGINAL = "#original"
 """The key of a row that counts at a later date, with the row as it is."""
 Calculate = Callable[["Cells", Cell, tuple[Keeps, ...]], Value]
+
+
+@dataclass(frozen=True)
+class Calculation:
+    """A calculated measure, with what decides in which cells without rows it has a value."""
+
+    calculate: Calculate
+    uses: Sequence[str]
+    way: Sequence[str] = ()  # the hierarchy along which it brings values into such cells
+    is_around: bool = False  # whether it adds a row only where its operands do, as a formula or a share
+    keeps_counts: bool = False  # whether it is a count if its operand is
+    counts: bool = False  # whether it is a count in any case
+    compares: bool = False  # whether it is null in the cells that only other measures add
+    places: Sequence[Place] = ()  # the members of `at`
+    move: tuple[str, int, int] | None = None  # the level, months and days of a `date_shift`
+
+    def __call__(self, cells: Cells, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
+        return self.calculate(cells, cell, passing)
 
 
 class Cells:
@@ -59,12 +78,95 @@ class Cells:
         return self._known[key]
 
     def _computed(self, name: str, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
+        compares = getattr(self._calculations.get(name), "compares", False)
+        if compares and cell and not self.rows(cell) and not self.list_ways(name) and not self.has_all_members:
+            return None
         if name in self._calculations:
             return self._calculations[name](self, cell, passing)
         measure = self.cube.measures[name]
         if measure.uses:
             return measure.compute(*(self.value(used, cell, passing) for used in measure.uses))
         return measure.compute(self.passing(cell, passing))
+
+    @property
+    def has_all_members(self) -> bool:
+        """Whether the query shows members without rows anyway."""
+        return bool(getattr(self.cube, "question", {}).get("all-members"))
+
+    def list_carried(self, measures: Sequence[str], levels: Sequence[str]) -> list[dict[str, Value]]:
+        """Return the cells without rows in which some measure finds a value at another time."""
+        return [
+            cell
+            for cell in self.list_candidates(measures, levels)
+            if not self.rows(cell) and any(self.is_carried(name, cell) for name in measures)
+        ]
+
+    def is_carried(self, name: str, cell: Cell) -> bool:
+        """Return whether a measure has a value from another time. A count of 0 has found nothing."""
+        found = (
+            (value := self.value(operand, cell)) is not None and not (value == 0 and self._is_count(operand))
+            for operand in self._list_operands(name)
+        )
+        return any(found) and self.value(name, cell) is not None
+
+    def list_candidates(self, measures: Sequence[str], levels: Sequence[str]) -> list[dict[str, Value]]:
+        """Return all members that ever had rows, in the periods that have some or that a shift fills."""
+        ways = {way for name in measures for way in self.list_ways(name)}
+        moves = {part.move for name in measures for part in self._list_parts(name) if part.move}
+        found = {}
+        for way in {*ways, frozenset().union(*ways)} if ways and levels else ():
+            read = {name: self.cube.read_by(name, wanted) for name, wanted in self._where.items()}
+            members = self._with(name for name in read if not read[name] & way)
+            kept = way | {*SLICING}
+            where = {name: self._where[name] for name in read if read[name] <= way or read[name] & {*SLICING}}
+            for name in (name for name in read if name.startswith(ANY) and name not in where):
+                weaker = [{e: one[e] for e in one if self.cube.read_by(e, one[e]) <= way} for one in self._where[name]]
+                where |= {name: weaker} if all(weaker) else {}
+            times = Cells(self.cube, [row for row in self.cube.facts if self.cube.keeps(row, where)], {}, where, levels)
+            shown = [level for level in levels if level in kept]
+            periods = times.cells({}, shown) + [cell for move in moves for cell in times._list_filled(move, shown)]
+            for period, member in product(periods, members.cells({}, [e for e in levels if e not in kept])):
+                cell = {level: {**period, **member}[level] for level in levels}
+                found[repr(cell)] = cell
+        return [*found.values()]
+
+    def _list_filled(self, move: tuple[str, int, int], levels: Sequence[str]) -> list[dict[str, Value]]:
+        """Return the periods into which a shift moves rows. A single day reads the one before it."""
+        level, months, days = move
+        sliced = self._with(name for name in self._where if name in SLICING)
+        found = []
+        for own in sliced.cells({}, [name for name in levels if name in SLICING]):
+            if level not in levels:
+                found += self.earlier(own, months, days).cells(own, levels)
+                continue
+            known = {row["day"] for row in sliced.rows(own)} - {None}
+            calendar = self.calendar({}, [name for name in levels if name not in SLICING])
+            within = (day for day in calendar if known and min(known) <= day[level] <= max(known))
+            found += [{**own, **day} for day in within if earlier(day[level], months, days) in known]
+        return found
+
+    def _list_parts(self, name: str) -> list[Calculation]:
+        own = self._calculations.get(name)
+        return [own, *(e for used in own.uses for e in self._list_parts(used))] if isinstance(own, Calculation) else []
+
+    def list_ways(self, name: str) -> set[frozenset[str]]:
+        """Return the hierarchies along which a measure brings values into cells without rows."""
+        filtered = {level for name, wanted in self._where.items() for level in self.cube.read_by(name, wanted)}
+        places = [place for part in self._list_parts(name) for place in part.places]
+        ways = [place.hierarchy for place in places if place.hierarchy[0] in {*TIMES, *filtered}]
+        return {frozenset(way) for way in (*ways, *(part.way for part in self._list_parts(name))) if way}
+
+    def _list_operands(self, name: str) -> list[str]:
+        own = self._calculations.get(name)
+        if isinstance(own, Calculation) and own.is_around:
+            return [operand for used in own.uses for operand in self._list_operands(used)]
+        return [name] if self.list_ways(name) else []
+
+    def _is_count(self, name: str) -> bool:
+        own = self._calculations.get(name)
+        if not isinstance(own, Calculation):
+            return name in COUNTS
+        return own.counts or (own.keeps_counts and self._is_count(own.uses[0]))
 
     def passing(self, cell: Cell, passing: tuple[Keeps, ...]) -> list[Row]:
         """Return the rows of a cell that pass conditions. These apply to the date at which a row was written."""
@@ -145,7 +247,7 @@ class Cells:
 
     def chosen(self, name: str) -> Sequence[str]:
         """Return the levels of which a measure chooses the member itself."""
-        return getattr(self._calculations.get(name), "chosen", ())
+        return [level for place in getattr(self._calculations.get(name), "places", ()) for level in place.hierarchy]
 
     def around(self, cell: Cell, walked: Sequence[str]) -> list[dict[str, Value]]:
         """Return the cells that differ from one in nothing but the levels that are walked along."""
@@ -158,20 +260,25 @@ class CalculatingOracle(OracleCube):
 
     calculations: Mapping[str, Calculate] = field(default_factory=dict)
 
-    where: dict[str, Any] = field(default_factory=dict)
+    question: dict[str, Any] = field(default_factory=dict)
 
     def answer(self, question: Mapping[str, Any]) -> tuple[list[tuple[Value, ...]], list[int]]:
         """Return rows and grouping of the result."""
-        self.where.clear()
-        self.where.update(filters_of(question))
+        self.question.clear()
+        self.question.update(question)
         return super().answer(question)
 
     def _cells(self, rows: Sequence[Row], names: Sequence[str], keys: Iterable[int]) -> list[dict[str, Value]]:
         keys = list(keys)
-        everywhere = Cells(self, rows, self.calculations, self.where, names)
+        everywhere = Cells(self, rows, self.calculations, filters_of(self.question), names)
+        measures = [*self.question["measures"], *self.question.get("having", ())]
+        levels = [names[i] for i in keys]
+        # A subtotal is there if one of its detail rows is.
+        carried = [*everywhere.list_carried(measures, levels), *everywhere.list_carried(measures, names)]
+        cells = super()._cells(rows, names, keys)
         return [
-            _CalculatedCell(cell, everywhere, {names[i]: cell[names[i]] for i in keys})
-            for cell in super()._cells(rows, names, keys)
+            _CalculatedCell(cell, everywhere, {level: cell[level] for level in levels})
+            for cell in (*cells, *self._rowless(carried, names, levels, cells))
         ]
 
 
@@ -215,7 +322,7 @@ def rank(of: str, hierarchy: Sequence[str], *, ascending: bool = False) -> Calcu
         others = [cells.value(of, other, passing) for other in cells.around(cell, shown(cell, hierarchy)[-1:])]
         return 1 + sum(1 for other in others if other is not None and (other < mine if ascending else other > mine))
 
-    return calculate
+    return Calculation(calculate, [of], compares=True)
 
 
 def ancestor(of: str, hierarchy: Sequence[str], *, parent: bool = False, share: bool = False) -> Calculate:
@@ -224,7 +331,7 @@ def ancestor(of: str, hierarchy: Sequence[str], *, parent: bool = False, share: 
         above = cells.value(of, without(cell, left), passing)
         return ratio(cells.value(of, cell, passing), above) if share else above
 
-    return calculate
+    return Calculation(calculate, [of], is_around=True)
 
 
 def coarser(
@@ -244,7 +351,7 @@ def coarser(
         above = cells.ignoring({*ignored}).value(of, without(cell, left), passing)
         return ratio(cells.value(of, cell, passing), above) if share else above
 
-    return calculate
+    return Calculation(calculate, [of], is_around=True)
 
 
 def rank_of_all(of: str, ignored: Iterable[str] = ()) -> Calculate:
@@ -255,7 +362,7 @@ def rank_of_all(of: str, ignored: Iterable[str] = ()) -> Calculate:
         mine, others = cells.value(of, cell, passing), cells.around(cell, [*cell])
         return None if mine is None else 1 + sum((cells.value(of, other, passing) or 0) > mine for other in others)
 
-    return calculate
+    return Calculation(calculate, [of], compares=True)
 
 
 def siblings(
@@ -265,7 +372,7 @@ def siblings(
         others = cells.around(cell, shown(cell, hierarchy)[-1:])
         return over(compute, [cells.value(of, other, passing) for other in others if own or other != cell])
 
-    return calculate
+    return Calculation(calculate, [of], is_around=True, compares=True)
 
 
 def shift(
@@ -289,7 +396,7 @@ def shift(
         there = seen.index(dict(cell)) - offset
         return cells.value(of, seen[there], passing) if 0 <= there < len(seen) else None
 
-    return calculate
+    return Calculation(calculate, [of], compares=True)
 
 
 def strict_shift(
@@ -311,7 +418,7 @@ def strict_shift(
         other = {**cell, **members[there]}
         return cells.value(of, other, passing) if cells.rows(other) else None
 
-    return calculate
+    return Calculation(calculate, [of], hierarchy if level in TIMES else (), keeps_counts=True, compares=True)
 
 
 def cumulative(
@@ -333,6 +440,7 @@ def cumulative(
                 passing,
                 calculate,
                 compute([0] if of in COUNTS and compute is total else []),
+                has_zero=any(window),
             )
         cells = cells.beyond(cell, hierarchy, level)
         walked = path(cell, hierarchy, level)
@@ -343,7 +451,7 @@ def cumulative(
         if level in TIMES:  # cells without a date belong to no day
             around = [other for other in around if (other[level] is None) == (cell[level] is None)]
         if any(window):  # it counts members, of which only those with a value have a place
-            around = [other for other in around if has_value(cells, of, other, passing)]
+            around = [other for other in around if cells.value(of, other, passing) is not None]
             if dict(cell) not in around:
                 return None
         line = sorted(
@@ -354,7 +462,7 @@ def cumulative(
         last = len(line) if window[1] is None else max(0, here + window[1] + 1)
         return over_cells(compute, cells, of, [other for other in line[first:last] if other in around], passing)
 
-    return calculate
+    return Calculation(calculate, [of], () if any(window) else hierarchy, keeps_counts=True, counts=compute is len)
 
 
 def in_time(
@@ -389,7 +497,9 @@ def in_time(
         seen = [other for other in around if _near(mine, other.get(level), near)] if walked else [dict(cell)]
         return over_cells(compute, cells, of, [other for other in seen if own or other != cell], passing)
 
-    return calculate
+    return Calculation(
+        calculate, [of], hierarchy if running else (), keeps_counts=True, counts=compute is len, compares=not running
+    )
 
 
 def has_value(cells: Cells, of: str, cell: Cell, passing: tuple[Keeps, ...]) -> bool:
@@ -407,6 +517,8 @@ def at_end(
     passing: tuple[Keeps, ...],
     calculate: Calculate,
     nothing: Value,
+    *,
+    has_zero: bool = False,
 ) -> Value:
     """Return a running measure on the last day of a cell, which is the same for all shops, items and their filters.
 
@@ -417,7 +529,7 @@ def at_end(
     along = tuple(each for each in passing if isinstance(each, Place) and {*each.hierarchy} & {*hierarchy, *SLICING})
     everywhere = cells.of_time(hierarchy)
     days = everywhere.cells({each: cell[each] for each in cell if each in {*hierarchy} | apart}, levels)
-    ends = [day for day in days if has_value(everywhere, of, day, along)]
+    ends = [day for day in days if has_value(everywhere, of, day, along) or (has_zero and of in COUNTS)]
     times = {each: cell[each] for each in cell if each in hierarchy}
     known = ends or everywhere.cells(times, levels)
     if level in TIMES:  # rows without a date are never the last ones
@@ -441,16 +553,16 @@ def date_shift(of: str, hierarchy: Sequence[str], level: str, *, months: int = 0
         other = {**without(cell, above), level: earlier(cell[level], months, days)}
         return cells.value(of, other, passing) if cells.rows(other) else None
 
-    return calculate
+    return Calculation(calculate, [of], hierarchy, keeps_counts=True, move=(level, months, days))
 
 
 def filtered(of: str, keeps: Keeps) -> Calculate:
-    return lambda cells, cell, passing: cells.value(of, cell, (*passing, keeps))
+    return Calculation(lambda cells, cell, passing: cells.value(of, cell, (*passing, keeps)), [of], keeps_counts=True)
 
 
 @dataclass(frozen=True, eq=False)
 class Place:
-    """A member of a hierarchy that `at` has chosen."""
+    """A member of the first level of a hierarchy that `at` has chosen."""
 
     hierarchy: Sequence[str]
     keeps: Keeps
@@ -465,10 +577,10 @@ def at(of: str, *places: Place) -> Calculate:
 
     def calculate(cells: Cells, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
         others = [one for one in passing if not (isinstance(one, Place) and {*levels} & {*one.hierarchy})]
-        return cells.value(of, without(cell, levels), (*others, *places))
+        unfiltered = cells.ignoring({place.hierarchy[0] for place in places})
+        return unfiltered.value(of, without(cell, levels), (*others, *places))
 
-    calculate.chosen = levels  # type: ignore[attr-defined]
-    return calculate
+    return Calculation(calculate, [of], keeps_counts=True, places=places)
 
 
 def lookup(
@@ -507,7 +619,7 @@ def per(of: str, levels: Sequence[str], compute: Callable[[list[Value]], Value])
     def calculate(cells: Cells, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
         return over(compute, [cells.value(of, finer, passing) for finer in cells.cells(cell, levels)])
 
-    return calculate
+    return Calculation(calculate, [of], counts=compute is len)
 
 
 def extreme_member(of: str, level: str, *, largest: bool) -> Calculate:
@@ -517,7 +629,7 @@ def extreme_member(of: str, level: str, *, largest: bool) -> Calculate:
         known.sort(key=lambda pair: pair[0], reverse=largest)
         return known[0][1][level] if known else None
 
-    return calculate
+    return Calculation(calculate, [of])
 
 
 def aggregated(compute: Callable[[Sequence[Row]], Value]) -> Calculate:
@@ -526,7 +638,10 @@ def aggregated(compute: Callable[[Sequence[Row]], Value]) -> Calculate:
 
 
 def formula(compute: Callable[..., Value], *uses: str) -> Calculate:
-    return lambda cells, cell, passing: compute(*(cells.value(used, cell, passing) for used in uses))
+    def calculate(cells: Cells, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
+        return compute(*(cells.value(used, cell, passing) for used in uses))
+
+    return Calculation(calculate, uses, is_around=True)
 
 
 def over_cells(

@@ -64,10 +64,11 @@ _PASSES = quote("#passes")
 
 def write_ends(calendar: Calendar, *, is_listed: bool) -> str:
     """Write the first and the last day, the last one of the calendar table, and the last one that filters may add."""
-    first, last = calendar.asked or (None, None)
+    first, _ = calendar.asked or (None, None)
+    last = _write_asked_end(calendar)
     listed = f"(SELECT max({TIME}) FROM in_table WHERE NOT {write_is_placeholder(TIME)})" if is_listed else "NULL::DATE"
     low = [f"min({TIME})", *([f"DATE '{first}'"] if first else [])]
-    high = [f"max({TIME})", *([f"DATE '{last}'"] if last else []), *([listed] if calendar.asked else [])]
+    high = [f"max({TIME})", *([last] if last else []), *([listed] if calendar.asked else [])]
     horizon = "high"
     origin = "low"
     if calendar.selected:
@@ -93,6 +94,17 @@ def write_ends(calendar: Calendar, *, is_listed: bool) -> str:
         f" SELECT own.*, {origin} AS origin, {horizon} AS horizon,"
         f" least({', '.join(earliest)}) AS earliest, greatest({', '.join(latest)}) AS latest FROM {source}"
     )
+
+
+def _write_asked_end(calendar: Calendar) -> str:
+    """Write the last day that `all-members` shows because filters name it, "" if they name none."""
+    ends = [f"DATE '{calendar.asked[1]}'"] if calendar.asked and calendar.asked[1] else []
+    if calendar.asked_year is not None:
+        level, year = calendar.asked_year
+        series = f"generate_series(DATE '{year - 1}-01-01', DATE '{year + 1}-12-31', INTERVAL 1 DAY)"
+        days = f'(SELECT CAST(unnest({series}) AS DATE) AS "#day") AS {CALENDAR}'
+        ends.append(f"(SELECT max({DAY}) FROM {days} WHERE TRY({level.of_day}) = {year})")
+    return f"least({', '.join(ends)})" if len(ends) > 1 else "".join(ends)
 
 
 def _write_span_of_others(calendar: Calendar, level: Level, *, is_listed: bool) -> str:
@@ -177,8 +189,8 @@ def write_period_ends(calendar: Calendar, passes: str) -> str:
     spans = [f"SELECT 'facts' AS origin, {span} SEMI JOIN with_facts AS f ON {has_facts}"]
     if passes:
         spans.append(f"SELECT 'filters', {span} WHERE {passes} AND NOT EXISTS (FROM selected) HAVING {has_end}")
-    if calendar.asked and (last := calendar.asked[1]):
-        spans.append(f"SELECT 'all members', NULL, max({START}) FROM periods WHERE {START} <= DATE '{last}'")
+    if last := _write_asked_end(calendar):
+        spans.append(f"SELECT 'all members', NULL, max({START}) FROM periods WHERE {START} <= {last}")
     if calendar.others:
         is_other = calendar.match(calendar.others, "t", "others")
         spans.append(f"SELECT 'others', {span} SEMI JOIN others ON {is_other} HAVING {has_end}")

@@ -74,6 +74,8 @@ class Calendar:
     is_ruled: bool = False  # whether a cube rule leaves of an undeclared calendar table only the days with facts
     # If other fact tables add cells, which the calendar must reach: the levels that are read from them. Else None.
     others: tuple[Level, ...] | None = None
+    # With `all-members`, a computed level of years, such as fiscal ones, and the last of them that filters ask for.
+    asked_year: tuple[Level, int] | None = None
 
     @staticmethod
     def of(

@@ -27,8 +27,9 @@ from app_framework.olap.calendars.table import write_calendar
 from app_framework.olap.execution.dated_members import Choose, DatedMembers, MemberReader
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.cube_model import AggregateMeasure
-from app_framework.olap.model.dimension import Condition, Slice, levels_of
+from app_framework.olap.model.dimension import Condition, Slice, levels_of, read_by
 from app_framework.olap.planner.along_time import CalendarSource
+from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cells import (
     BaseRows,
     ConditionWriter,
@@ -36,6 +37,7 @@ from app_framework.olap.planner.cells import (
     with_rowless_members,
 )
 from app_framework.olap.planner.cuboids import Cuboid
+from app_framework.olap.planner.derivations.carried_cells import ALL_SHOWN, SHOWN
 from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.span_cells import SpanCells, SpanPlan, plan_spans
 from app_framework.olap.planner.time_stages import CalendarRows, read_columns
@@ -99,7 +101,11 @@ class CalendarReader:
         """Yield a plan like `choose`, with its spans if it can use them, and else with its calendars."""
         assert plan.calculations is not None
         names = [measure.name for measure in plan.computed]
-        steps = None if plan.has_derived or plan.has_bridge else plan_spans(plan.calculations, names)
+        if self._has_rows_in_all_periods(plan, plan.calculations):
+            plan = replace(plan, calculations=plan.calculations.measuring({SHOWN: ALL_SHOWN}, [*names, SHOWN]))
+        assert plan.calculations is not None
+        may_use_spans = plan.calculations.calendars and not (plan.has_derived or plan.has_bridge)
+        steps = plan_spans(plan.calculations, names) if may_use_spans else None
         if steps is None or (spans := self._find_spans(plan, steps)) is None:
             sources = plan.calculations.calendars.items()
             found = {source: self._find_days(plan, source, tuple(valued.values())) for source, valued in sources}
@@ -123,6 +129,19 @@ class CalendarReader:
                 facts={steps.cuboid: chosen.facts[Cuboid(cuboid.keys)]} if chosen.facts else None,
                 spans=cells,
             )
+
+    def _has_rows_in_all_periods(self, plan: QueryPlan, calculations: CalculationPlan) -> bool:
+        """Return whether a result has only periods, none of which lacks rows, so that shifts need not fill any."""
+        top = calculations.top
+        if not top.cuboid.has_carried_cells or top.context or calculations.time.complete:
+            return False
+        filtered = (level for condition in calculations.filters for level in read_by(condition))
+        levels = [*(key.level for key in plan.keys), *filtered]
+        sources = [source for source in calculations.calendars if source.calendar.moves]
+        if not sources or not all(source.calendar.has(level) for source in sources for level in levels):
+            return False
+        tables = (self._find_days(plan, source, tuple(calculations.calendars[source].values())) for source in sources)
+        return all(days is not None and {*days.columns[HAS_FACTS]} == {TRUE} for days in tables)
 
     def _find_spans(self, plan: QueryPlan, steps: SpanPlan) -> DaySpans | None:
         valued = tuple(

@@ -8,6 +8,9 @@ from dataclasses import replace
 from app_framework.olap.model.calendar import ABOVE, PARTS, TIMES, Period
 from app_framework.olap.model.dimension import NATURAL, Condition, Level, LevelOrder, keep_filters, place_of, read_by
 
+UNIT_MONTHS: Mapping[str, int] = {"year": 12, "quarter": 3, "month": 1}
+"""The units of time that are a whole number of months."""
+
 
 def is_date(level: Level) -> bool:
     """Return whether the members of a level are the dates or times of a calendar, not something derived from them."""
@@ -54,6 +57,15 @@ def is_in_calendar(level: Level, way: Level) -> bool:
     if level.date != way.date:
         return is_above(level, way) and bool(level.date)
     return way.timed or not level.timed or is_date(level) or level._grain.determines_date
+
+
+def is_sliced_apart(level: Level, way: Level) -> bool:
+    """Return whether a measure that moves along `way` stays with one member of a slicing level, such as the plan.
+
+    It leaves the member of `way` itself, and those of other levels of the same date.
+    """
+    is_same_date = bool(level.date) and level.date == way.date
+    return level.slicing and level != way and not is_same_date
 
 
 def filters_calendar(condition: Condition, way: Level) -> bool:

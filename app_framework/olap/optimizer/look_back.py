@@ -27,7 +27,12 @@ def find_look_back(plan: QueryPlan) -> DateRanges | None:
     They are known if each cell reads only itself, and the same cell some periods away.
     """
     steps = plan.calculations
-    if steps is None or steps.windows or steps.calendars or plan.measured or len(steps.cuboids) < 2:
+    if steps is None or plan.measured or len(steps.cuboids) < 2:
+        return None
+    # Moved cells without aggregates only list the periods that the shifts fill. A known calendar reads no rows.
+    if any(needs.aggregates for needs in steps.windows.values()) or steps.calendars.keys() - (plan.calendars or {}):
+        return None
+    if steps.calendars and any(key.level.slicing for key in plan.keys):  # each member has a last day of its own
         return None
     if any(cuboid.members or cuboid.everything for cuboid in steps.cuboids):
         return None

@@ -61,6 +61,13 @@ def counts_rows_again(walk: Cumulative, known: Mapping[str, Measure]) -> bool:
     return not _adds_up(walk.of, walk, known)
 
 
+def replace_operands(formula: FormulaMeasure, names: Mapping[str, str]) -> FormulaMeasure:
+    """Return a formula over other measures, given the new name for each one that it uses."""
+    spellings = {spelling: quote(new) for old, new in names.items() for spelling in (old, quote(old))}
+    sql = _QUOTED.sub(lambda found: spellings.get(found[0], found[0]), formula.sql)
+    return replace(formula, sql=sql, uses=(*names.values(),), expression=None)
+
+
 def _adds_up(name: str, walk: Cumulative, known: Mapping[str, Measure]) -> bool:
     additivity = Additivity(known)
     return all(additivity.adds_up(name, level) for level in (*walk.coarser, walk.level))
@@ -106,9 +113,7 @@ class _WindowMover:
     def _build(self, measure: Measure, conditions: tuple[Condition, ...]) -> Measure:
         if isinstance(measure, FormulaMeasure):
             names = {used: self.move(used, conditions).name for used in measure.uses}
-            spellings = {spelling: quote(new) for old, new in names.items() for spelling in (old, quote(old))}
-            sql = _QUOTED.sub(lambda found: spellings.get(found[0], found[0]), measure.sql)
-            return self._add(replace(measure, sql=sql, uses=(*names.values(),), expression=None))
+            return self._add(replace_operands(measure, names))
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
         if isinstance(step, Filtered):
             return self.move(step.of, (*conditions, *step.conditions))

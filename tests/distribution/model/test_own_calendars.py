@@ -195,7 +195,7 @@ def test_in_the_middle_of_a_month_there_is_no_budget_and_a_hint_names_both_exact
     cells = node[Manager].cubes[name].query_sync(query)
     assert cells.rows[0][0] > 0
     assert cells.rows[0][1] is None
-    assert "`as of` the last day of the 'month' before" in cells.hints[0]
+    assert "end it on the last day of the 'month' before" in cells.hints[0]
     assert "running total along 'month'" in cells.hints[0]
 
 
@@ -355,6 +355,6 @@ def test_a_single_level_of_months_has_those_without_rows(tmp_path, month, finer)
         for cube, beside in (("shop_budget", []), ("shop", ["sold"])):
             query = ["before", "so_far", "balance_before", *beside], ["month"]
             cells = read_cells(node, cube, *query, define=define, totals="grand")
-            assert [found[:3] for found in cells.values()] == [expected[0], expected[2], expected[5], (11, 11, 10)]
+            assert [found[:3] for found in cells.values()] == [*expected[:4], expected[5], (11, 11, 10)]
             cells = read_cells(node, cube, *query, define=define, all_members=["month"])
             assert [found[:3] for found in cells.values()] == expected, cube

@@ -199,7 +199,10 @@ IN_CI = (0, 14, 20, 41, 49, 286)
 def test_a_measure_has_the_same_numbers_with_and_without_others(
     distribution: DistributionTestHelper, seed: int
 ) -> None:
-    """The result for several measures has exactly the rows of the results for each, with their numbers."""
+    """The result for several measures has the rows of the results for each, with their numbers.
+
+    It has no other details, except balances in the periods that other measures add.
+    """
     chance = random.Random(seed)
     node, known = world(distribution, chance)
     for _ in range(6):
@@ -211,7 +214,11 @@ def test_a_measure_has_the_same_numbers_with_and_without_others(
             with suppress(QueryError):  # it needs levels that the query leaves out
                 alone[name] = node.query([name], **query)
         together = dict(cells(node.query([*alone], **query), len(levels))) if alone else {}
-        assert together.keys() == {at for answer in alone.values() for at, _ in cells(answer, len(levels))}, query
+        each = {at for answer in alone.values() for at, _ in cells(answer, len(levels))}
+        assert each <= together.keys(), query
+        carried = [i for i, name in enumerate(alone) if "cumulative" in name or "date_shift" in name]
+        added = (together[at] for at in together.keys() - each if not at[0])
+        assert all(any(values[i] is not None for i in carried) for values in added), query
         for i, (name, answer) in enumerate(alone.items()):
             for at, (number,) in cells(answer, len(levels)):
                 assert same(together[at][i], number), (name, [*alone], query, at)

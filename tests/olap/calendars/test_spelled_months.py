@@ -7,7 +7,7 @@ import pytest
 
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.testing import CubeTester
-from app_framework.verify.proof import NoProofError, prove
+from app_framework.verify.proof import prove
 
 DAYS = ["2023-11-30", "2024-01-15", "2024-01-31", "2024-02-15", "2024-04-30", "2024-05-02", "2024-07-15", "2025-02-10"]
 ROWS = [{"day": date.fromisoformat(day), "shop": i % 2, "amount": 2**i} for i, day in enumerate(DAYS)]
@@ -97,7 +97,8 @@ def describe_query(shape, path):
 def test_windows_and_shifts_count_the_months_below_a_year(month):
     with open_cube({"year": "year(day)", "month": month}) as tester:
         assert read_values(tester, MEASURES["three months"], ["year", "month"]) == [1, 7, 14, 24, 48, 96, 128]
-        assert read_values(tester, MEASURES["month before"], ["year", "month"]) == [None, None, 6, None, 16, None, None]
+        month_before = [None, 1, None, 6, 8, None, 16, 32, None, 64, None]  # also in the months without rows
+        assert read_values(tester, MEASURES["month before"], ["year", "month"]) == month_before
         assert "whole number" in read_values(tester, MEASURES["three months"] | {"window": "P45D"}, ["year", "month"])
 
 
@@ -125,7 +126,8 @@ FISCAL_YEAR = "year(day + INTERVAL 9 MONTH)"
 def read_by_amount(tester, measure, levels, **options):
     """Return the values of the cells with rows, in the order of their amounts, which is that of time."""
     query = CubeQuery(["amount", "m"], levels, define=NESTED | {"m": measure}, **options)
-    return [row[-1] for row in sorted(tester.cube.query_sync(query).rows, key=lambda row: row[-2])]
+    rows = (row for row in tester.cube.query_sync(query).rows if row[-2] is not None)
+    return [row[-1] for row in sorted(rows, key=lambda row: row[-2])]
 
 
 @pytest.mark.parametrize("below", [{}, pytest.param({"date": "day"}, marks=pytest.mark.slow)], ids=["monthly", "daily"])
@@ -184,15 +186,23 @@ def test_an_opening_balance_does_not_include_its_own_cell(finest, way):
 
 
 @pytest.mark.slow
-def test_a_shift_inside_at_is_null_also_in_a_proof():
+def test_a_shift_inside_at_has_the_value_of_that_year_also_in_a_proof():
     with open_cube({"year": "year(day)", "month": NAMES["text"], "date": "day"}) as tester:
         query = CubeQuery(["m"], ["month"], define=NESTED | {"m": {"at": "ago", "members": {"year": 2024}}})
-        assert prove(tester.cube, query, {"month": "02/2024"}).value is None
+        assert prove(tester.cube, query, {"month": "02/2024"}).value == 126
 
 
 @pytest.mark.slow
-def test_a_shift_by_a_fraction_of_a_month_is_not_called_wrong():
+def test_a_shift_by_a_fraction_of_a_month_is_refused_without_the_date():
     with open_cube({"year": "year(day)", "month": NAMES["first day"]}) as tester:
         query = CubeQuery(["m"], define={"m": {"date_shift": "amount", "level": "month", "by": "P7D"}})
-        with pytest.raises(NoProofError, match="not a whole number"):
+        with pytest.raises(QueryError, match="no whole number of members"):
             prove(tester.cube, query, {})
+
+
+@pytest.mark.parametrize("below", [{}, {"date": "day"}], ids=["monthly", "daily"])
+def test_all_members_lists_a_filtered_fiscal_year_to_its_end(below):
+    with open_cube({"year": FISCAL_YEAR, "month": "month(day + INTERVAL 9 MONTH)"} | below) as tester:
+        months = ["year", "month"]
+        rows = tester.query(["amount"], months, where={"year": 2025, "month": {"from": 11}}, all_members=months).rows
+        assert rows == [(2025, 11, 128), (2025, 12, None)]

@@ -57,8 +57,9 @@ def test_whole_days_are_the_same_when_their_times_select_them(sales, measure, fi
 @pytest.mark.slow
 @pytest.mark.parametrize("measure", ALONG_DAYS)
 def test_a_total_does_not_depend_on_the_times_above_it(sales, measure):
-    rows = sales.query([measure], ["year", "month", "day", "moment"], totals="grand").rows
-    assert (len(rows), rows[-1][-1]) == (len(TIMES) + 1, sales.query([measure]).rows[0][0])
+    rows = sales.query(["lines", measure], ["year", "month", "day", "moment"], totals="grand").rows
+    assert sum(bool(row[-2]) for row in rows) == len(TIMES) + 1
+    assert rows[-1][-1] == sales.query([measure]).rows[0][0]
 
 
 @pytest.mark.slow

@@ -53,13 +53,19 @@ def make_query(word, levels=("date", "time"), **more):
     return CubeQuery(["m"], levels, define={"m": WORDS[word]}, totals="all", **more)
 
 
+WITH_ROWS = {"having": {"amount": {"from": 1}}}
+
+
 def read(tester, word, **more):
     return [row[-1] for row in tester.cube.query_sync(make_query(word, **more)).rows]
 
 
 def test_the_total_of_yesterday_starts_again_each_day():
     with CubeTester.of(**write_model(HOUR)) as tester:
-        assert [read(tester, word)[4:9] for word in SHIFTS] == [[1, 6, 16, None, 256], *[[1, 7, 31, 224, 480]] * 2]
+        assert [read(tester, word, **WITH_ROWS)[4:9] for word in SHIFTS] == [
+            [1, 6, 16, None, 256],
+            *[[1, 7, 31, 224, 480]] * 2,
+        ]
 
 
 def test_every_word_behaves_as_over_stored_times():
@@ -91,13 +97,13 @@ def test_other_spellings_behave_like_stored_times(time, minutes, model, finer):
 def test_the_finest_of_two_truncated_levels_is_moved():
     levels = ["date", "time", "minute"]
     with CubeTester.of(**write_model(HOUR, minute="date_trunc('minute', ts)")) as tester:
-        assert read(tester, "yesterday", levels=levels)[5:9] == [1, 2, 4, 16]
+        assert read(tester, "yesterday", levels=levels, **WITH_ROWS)[5:9] == [1, 2, 4, 16]
 
 
 def test_a_query_defines_the_level():
     define = {"m": WORDS["yesterday"], "hour": {"expression": "date_trunc('hour', \"time\")"}}
     with CubeTester.of(**write_model("ts")) as tester:
-        assert [row[-1] for row in tester.query(["m"], ["date", "hour"], define=define).rows[4:7]] == [1, 6, 16]
+        assert [row[-1] for row in tester.query(["m"], ["date", "hour"], define=define).rows[4:8]] == [1, 6, 8, 16]
 
 
 def test_aggregates_and_query_cubes_give_the_same_results():

@@ -294,7 +294,8 @@ def test_a_date_shift_reads_the_cell_of_the_day_a_period_before(ask: Ask) -> Non
     """A day that the month before lacks is its last: of 29 February and 31 January nothing is known a month before."""
     rows = ask(["year", "day"], {"date_shift": "x", "level": "day", "by": "-P1M"})
     assert [(str(day), value) for _, day, value in rows] == [
-        ("2024-01-31", 8), ("2024-02-29", None), ("2024-04-01", None), ("2024-05-29", None), ("2025-01-31", None),
+        ("2024-01-31", 8), ("2024-02-29", None), ("2024-04-01", None), ("2024-04-29", 8), ("2024-05-29", None),
+        ("2024-12-31", 11), ("2025-01-31", None),
     ]  # fmt: skip
     year = ask(["day"], {"date_shift": "x", "level": "day", "by": "P1Y"}, totals="grand")
     assert [value for _, value in year] == [None, None, None, None, 6, 6]

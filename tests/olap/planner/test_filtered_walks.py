@@ -79,6 +79,7 @@ def test_filters_on_other_levels_hold_on_the_way() -> None:
     question = {"levels": ["month"], "where": {"year": 2024, "shop": "S"}}
     assert answer(ROWS, ["v", "last_month", "balance", "cells"], **question) == [
         (2, 22, None, 22, 1),
+        (3, None, None, 22, 1),
         (4, 44, 22, 66, 2),
     ]
 
@@ -143,6 +144,7 @@ def test_a_page_of_one_year_shows_what_was_before_it(distribution: DistributionT
         by_date = cube.query(measures, levels=["first"], where={"year": 2024, "shop": "S"}, totals="grand").rows
         assert by_date == [
             (date(2024, 2, 1), 22, 5, 22 / 180, 3),
+            (date(2024, 3, 1), 22, None, None, None),
             (date(2024, 4, 1), 66, 40, 44 / 180, 1),
             (None, 66, 45, 66 / 180, 1),
         ]
@@ -204,7 +206,8 @@ def test_a_month_without_rows_is_a_month(distribution: DistributionTestHelper, w
         )
     world = distribution.query_node("world", {"app": ["shop"]})
     expected = []
-    for year, month in sorted({(row["day"].year, row["day"].month) for row in ROWS}):  # type: ignore[attr-defined]
+    filled = {(2023, 3), (2023, 5)}  # by the months before them
+    for year, month in sorted({(row["day"].year, row["day"].month) for row in ROWS} | filled):  # type: ignore[attr-defined]
         if year == where.get("year", year):
             spans = [(0, 0), (1, 1), (12, 12), (2, 0)]
             expected.append((year, month, *(months_ago(ROWS, year, month, *span) for span in spans)))

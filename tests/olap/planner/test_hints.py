@@ -51,29 +51,12 @@ def test_the_verification_expects_the_same_of_undated_rows(cube):
     assert verify(cube, questions_max=15).answers
 
 
-def test_a_top_list_by_a_balance_names_the_option_that_completes_it(cube):
-    cells = cube.query_sync(CubeQuery(["mrr", "change", "stock"], ["account"], where=MARCH, limit=2))
-    assert not cells.partial
-    (hint,) = cells.to_dict()["hints"]
-    assert hint == (
-        "Members without rows in a period are not shown, although 'mrr' and 'stock' may have a value for them."
-        " To show them, add `all-members: [account]`."
-    )
-    parameters = {"measures": ["mrr", "stock"], "levels": ["account"]}
-    assert cells.to_dict()["hintCodes"] == [{"code": "OMITTED_MEMBERS", "parameters": parameters}]
-
-
-@pytest.mark.parametrize(
-    "query",
-    [
-        CubeQuery(["mrr"], ["account"], where=MARCH, all_members=["account"]),
-        CubeQuery(["mrr"], ["account"]),
-        CubeQuery(["mrr"], ["year", "month"]),
-        CubeQuery(["change"], ["account"], where=MARCH),
-    ],
-)
-def test_a_complete_result_has_no_hint(cube, query):
-    assert cube.plan(query).hints == ()
+@pytest.mark.promise
+def test_a_top_list_by_a_balance_has_the_accounts_without_rows_in_the_period(cube):
+    order = [{"by": "mrr", "descending": True}]
+    cells = cube.query_sync(CubeQuery(["mrr"], ["account"], where=MARCH, order=order, limit=1))
+    assert cells.rows == [("large", 900)]
+    assert not cells.hints
 
 
 @pytest.mark.parametrize(

@@ -8,15 +8,20 @@ from __future__ import annotations
 import random
 import statistics
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing
 from typing import Any
 
 import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.engine.engine_pool import EnginePool
-from app_framework.olap import Cube, CubeDefinition, CubeQuery
+from app_framework.distribution.query_cube import ReadableQueryCube
+from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.model.language import FORMS
+from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper
+from app_framework.testing.nodes.distribution_nodes import RunningQuestion
 from tests.examples import sample
 from tests.olap import oracle_along_time as oracle
 from tests.olap.oracle import element_wise, mean, quantile, total, within
@@ -109,6 +114,10 @@ PAIRS = {
 """Everything that each word is tested with."""
 
 
+RULED_SHOPS = [2, 3]
+RULE = ReadablePart(({"shop": RULED_SHOPS},))
+
+
 class Cubes:
     """The same rows in one cube, in one with aggregates, over two nodes, and in plain Python."""
 
@@ -137,6 +146,18 @@ class Cubes:
                 node, tables, dimensions=DIMENSIONS, measures=distributed, derive=False, columns=COLUMNS
             )
         self.world = distribution.query_node("world", {"app": ["region"]})
+        self._distribution = distribution
+        self.ruled = ReadableCube(self.aggregated, RULE)
+        self.ruled_oracle = Oracle([row for row in rows if row["shop"] in RULED_SHOPS], LEVELS, self.oracle.measures)
+
+    def ask(self, situation: str, query: CubeQuery) -> CellSet:
+        """Return the result of the cube that a situation names."""
+        if situation == "two nodes":
+            return self.world.ask(query).cells
+        if situation == "rule over two nodes":
+            ruled = ReadableQueryCube(self.world.cube, RULE).query(query)
+            return RunningQuestion(self._distribution, self.world._node.living.begin(ruled)).result().cells
+        return {"aggregates": self.aggregated, "rule": self.ruled}.get(situation, self.cube).query_sync(query)
 
     def differences(
         self, situation: str, question: Question, measures: Mapping[str, Mapping[str, object]]
@@ -150,16 +171,15 @@ class Cubes:
             totals=totals,  # type: ignore[arg-type]
             define={name: definition for name, definition in measures.items() if definition},
         )
-        if situation == "two nodes":
-            answer = self.world.ask(asked).cells
-        else:
-            answer = (self.aggregated if situation == "aggregates" else self.cube).query_sync(asked)
-        expected = self.oracle.answer([*measures], levels, question.where, totals)
+        answer = self.ask(situation, asked)
+        reference = self.ruled_oracle if situation.startswith("rule") else self.oracle
+        expected = reference.answer([*measures], levels, question.where, totals)
         found = {}
         for row, grouping in zip(answer.rows, answer.grouping, strict=True):
             shown = len(levels) - grouping.bit_count()
             found[shown, *row[:shown]] = row[len(levels) :]
-        assert found.keys() == expected.keys(), question
+        if (cells := found.keys() ^ expected.keys()) or len(found) != len(answer.rows):
+            return [f"{[*measures]} lack {cells - found.keys()} and add {cells - expected.keys()}, {question}"]
         return [
             f"{name} at {cell}: {found[cell][i]} instead of {expected[cell][i]}, {question}"
             for cell in expected
@@ -172,7 +192,9 @@ class Cubes:
 def cubes(_spare_engines: EnginePool) -> Iterator[Cubes]:
     tables = [Table(name, columns=columns) for name, columns in COLUMNS.items()]
     with Database.open(tables=tables) as database, DistributionTestHelper(engines=_spare_engines) as distribution:
-        yield Cubes(database, distribution)
+        found = Cubes(database, distribution)
+        with closing(found.ruled):
+            yield found
 
 
 def test_every_word_of_the_language_has_its_pairs() -> None:
@@ -214,3 +236,35 @@ def test_a_word_equals_plain_python_in_every_pair(cubes: Cubes, word: str, asked
         differences += cubes.differences("inside", draw(chance, NO_FILTER) if fixed else draw(chance), new)
     assert not differences, "\n".join(differences)
     assert tested == pairs
+
+
+CELLS_OF_OTHER_TIMES = [
+    "closing with per", "opening", "cumulative", "cumulative of days", "date_shift", "strict shift", "shift",
+    "cumulative of members",
+]  # fmt: skip
+AT_A_MEMBER = [
+    ("at", "share"),
+    ("at", "siblings"),
+    ("at a time", "cumulative"),
+    ("at a time", "shift"),
+    ("at", "filter"),
+]
+"""The pairs in which `at` moves the cell, or replaces a filter."""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", sample(1, range(6)))
+@pytest.mark.parametrize("situation", ["rows", "rule", "rule over two nodes"])
+def test_rows_and_fixed_members_equal_plain_python_under_filters(cubes: Cubes, situation: str, seed: int) -> None:
+    """Counts have a value of 0, members without rows have balances, and filters exclude the members of `at`."""
+    chance = random.Random(f"{situation} {seed}")
+    differences = []
+    for word in CELLS_OF_OTHER_TIMES:
+        name = f"{word} of {chance.choice(['lines', 'units'])}"
+        differences += cubes.differences(situation, draw(chance), {name: {}})
+    for word, inner in AT_A_MEMBER:
+        name = f"{word} of {inner} of units"
+        definition, cubes.oracle.measures[name] = WORDS[word](f"{inner} of units")
+        question = draw(chance, [{"year": 2023}, {"year": 2024, "month": [2, 4]}], OTHER_FILTERS[2:])
+        differences += cubes.differences(situation, question, {name: definition})
+    assert not differences, "\n".join(differences)

@@ -104,10 +104,14 @@ def test_a_filter_on_another_hierarchy_of_the_date_only_decides_what_is_shown(
 ) -> None:
     separate, _ = cubes
     filtered = CubeQuery(measures=[*MEASURES], levels=["date"], where=where)
-    shown = {row[0] for row in separate.query_sync(CubeQuery(measures=["v"], levels=["date"], where=where)).rows}
     whole = separate.query_sync(CubeQuery(measures=[*MEASURES], levels=["date"])).rows
+
+    def passes(day: date) -> bool:
+        members = {"year": day.year, "month": day.month, "season": "summer" if 4 <= day.month <= 9 else "winter"}
+        return where.items() <= members.items()
+
     for rows in (separate.query_sync(filtered).rows, nodes.ask(filtered).cells.rows):
-        assert rows == [row for row in whole if row[0] in shown]
+        assert rows == [row for row in whole if passes(row[0])]
 
 
 @pytest.mark.parametrize("beside", ["fiscal_year", "season"])

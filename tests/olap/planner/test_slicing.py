@@ -184,10 +184,12 @@ def days(distribution: DistributionTestHelper) -> tuple[Any, QueryNode]:
 def test_measures_over_other_cells_stay_within_one_member(days: tuple[Any, QueryNode]) -> None:
     """Where a query names the first level, each of its members has results of its own, or the measure is refused."""
     for cube in days:
-        for name in ("running", "nearby"):
-            with pytest.raises(QueryError, match=rf"'{name}' would combine members of level 'scenario'.*Leave 'scen"):
-                cube.query([name], ["scenario"])
-            assert cube.query([name]).rows == [(3,)]
+        with pytest.raises(QueryError, match=r"'nearby' would combine members of level 'scenario'.*Leave 'scen"):
+            cube.query(["nearby"], ["scenario"])
+        assert cube.query(["nearby"]).rows == [(3,)]
+        for levels in ([], ["scenario"]):
+            with pytest.raises(QueryError, match="'scenario' is slicing and is no date"):
+                cube.query(["running"], levels)
         found = cube.query(["so_far", "two_days", "around", "yesterday"], ["scenario", "day"])
         assert [row[2:] for row in found.rows] == [
             (1, 1, 1, None), (3, 3, 3, 1), (100, 100, 100, None), (10, 10, 10, None), (70, 70, 70, 10),
@@ -289,7 +291,7 @@ def test_each_scenario_has_a_last_day_of_its_own(distribution: DistributionTestH
         cube = Cube.of(CubeDefinition.of("t", base="t", dimensions=dimensions, measures=measures), database)
         asked: list[tuple[dict[str, Any], list[tuple[Any, ...]]]] = [
             ({}, [(*actual, 40)]),
-            ({"where": {"scenario": "actual"}}, [(*actual, None)]),
+            ({"where": {"scenario": "actual"}}, [(*actual, 40)]),
             ({"where": {"scenario": "plan"}}, [(*plan, 40)]),
             ({"levels": ["scenario"]}, [("actual", *actual, 40), ("plan", *plan, 40)]),
             ({"levels": ["scenario", "year"]}, [("actual", 2024, *actual, 40), ("plan", 2024, *plan, 40)]),

@@ -5,8 +5,10 @@ Each measure is computed as if it was the only one of its query, whichever membe
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import date
+from functools import partial
 from typing import Any
 
 import pytest
@@ -54,11 +56,11 @@ MEASURES: dict[str, Mapping[str, object]] = {
     "so_far_of_plan": {"formula": "coalesce(running, 0) + coalesce(plan_running, 0)"},
 }
 COMBINING = {
-    "scenarios_so_far": ("scenario", []),
     "of_all_versions": ("scenario", ["version"]),
-    "largest_so_far": ("currency", []),
 }
 """The measures that would combine members of a level, unless the query has one of the finer ones."""
+ALONG_SLICES = ("scenarios_so_far", "largest_so_far")
+"""The measures that would do so in any query."""
 CHOOSING = {
     **dict.fromkeys(["planned", "plan_lines", "plan_running", "plan_place", "so_far_of_plan"], PLAN),
     "in_euro": MONEY,
@@ -147,7 +149,7 @@ class SlicingOracle:
         return [
             f"measures[{i}]"
             for i, (first, finer) in enumerate(COMBINING.get(name, ("", [])) for name in question["measures"])
-            if first in levels and not {*finer} & {*levels}
+            if (first in levels and not {*finer} & {*levels}) or question["measures"][i] in ALONG_SLICES
         ]
 
     def answer(self, question: Mapping[str, Any]) -> tuple[list[tuple[Any, ...]], list[int]]:
@@ -155,9 +157,11 @@ class SlicingOracle:
         open_ = {name: member for name, member in self._defaults.items() if not self._is_named(question, name)}
         chosen = {first for measure in question["measures"] for first in CHOOSING.get(measure, [])}
         fixed = {name: member for name, member in open_.items() if name not in chosen}
-        shown = oracle.OracleCube(self._cube.facts, self._cube.levels, {}, {})
-        rows, grouping = shown.answer({**question, "measures": [], "where": {**question["where"], **fixed}})
         levels = question["levels"]
+        shown = _ShownCells(
+            self._cube.facts, self._cube.levels, {}, {}, list_added=partial(self._list_carried, question, open_)
+        )
+        rows, grouping = shown.answer({**question, "measures": [], "where": {**question["where"], **fixed}})
         answer = []
         for row, bits in zip(rows, grouping, strict=True):
             cell = {name: member for i, (name, member) in enumerate(zip(levels, row, strict=True)) if not bits >> i & 1}
@@ -171,17 +175,48 @@ class SlicingOracle:
         """Return a measure as if it was the only one of its query."""
         if name == "so_far_of_plan":
             return sum(self._value(used, cell, question, open_) or 0 for used in ("running", "plan_running"))
+        cells = self._read(name, question, open_)
+        if name in OF_OTHER_CELLS and cell and not cells.rows(cell):
+            named = {*question["levels"], *question["where"]}
+            parts = [part for part in _list_parts(question) if any(way & named for way in cells.list_ways(part))]
+            if cell not in cells.list_candidates(parts, [*cell]):
+                return None  # the cell is only in the result because of the scenario of other measures
+        return cells.value(name, cell)
+
+    def _read(self, name: str, question: Mapping[str, Any], open_: Mapping[str, Any]) -> oracle.Cells:
+        """Return the cells under the defaults that a measure does not replace."""
         own = CHOOSING.get(name, [])
         where = {**question["where"], **{first: member for first, member in open_.items() if first not in own}}
         kept = [row for row in self._cube.facts if self._cube.keeps(row, where)]
-        cells = oracle.Cells(self._cube, kept, CALCULATIONS, where, question["levels"])
-        if name in OF_OTHER_CELLS and cell and not cells.rows(cell):
-            return None  # the cell is only in the result because of other measures
-        return cells.value(name, cell)
+        return oracle.Cells(self._cube, kept, CALCULATIONS, where, question["levels"])
+
+    def _list_carried(
+        self, question: Mapping[str, Any], open_: Mapping[str, Any], levels: Sequence[str]
+    ) -> list[oracle.Cell]:
+        """Return the cells in which a measure has a value from another time."""
+        parts = _list_parts(question)
+        found: list[oracle.Cell] = []
+        for name in parts:
+            cells = self._read(name, question, open_)
+            found += [cell for cell in cells.list_candidates(parts, levels) if cells.is_carried(name, cell)]
+        return found
 
 
-def _largest(seen: Sequence[Any]) -> Any:
-    return max(seen, default=None)
+def _list_parts(question: Mapping[str, Any]) -> list[str]:
+    parts = {"so_far_of_plan": ["running", "plan_running"]}
+    return [part for name in question["measures"] for part in parts.get(name, [name])]
+
+
+@dataclass(frozen=True)
+class _ShownCells(oracle.OracleCube):
+    """Lists the cells with rows, and some others."""
+
+    list_added: Callable[[Sequence[str]], list[oracle.Cell]] = lambda _: []
+
+    def _cells(self, rows: Sequence[Any], names: Sequence[str], keys: Iterable[int]) -> list[dict[str, Any]]:
+        levels = [names[i] for i in keys]
+        cells = super()._cells(rows, names, map(names.index, levels))
+        return cells + self._rowless([*self.list_added(levels), *self.list_added(names)], names, levels, cells)
 
 
 CALCULATIONS: dict[str, oracle.Calculate] = {
@@ -191,8 +226,6 @@ CALCULATIONS: dict[str, oracle.Calculate] = {
     "running": oracle.cumulative("lines", DAY, "day", total),
     "week": oracle.in_time("lines", DAY, "day", total, lambda mine, other: 0 <= (mine - other).days < 7),
     "versions_so_far": oracle.cumulative("lines", PLAN, "version", total, partition="scenario"),
-    "scenarios_so_far": oracle.cumulative("lines", PLAN, "scenario", total, partition="scenario"),
-    "largest_so_far": oracle.cumulative("units", MONEY, "currency", _largest, partition="currency"),
     "shops_mean": oracle.siblings("lines", SHOP, mean),
     "of_all_versions": oracle.siblings("lines", PLAN, total),
     "place": oracle.rank_of_all("lines"),

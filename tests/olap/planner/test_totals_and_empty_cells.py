@@ -119,7 +119,7 @@ def test_members_without_rows_pass_only_the_filters_of_their_own_hierarchy(cube)
 
 def test_a_member_that_has_left_counts_as_long_as_a_measure_looks_back_at_it(cube):
     """`b` counts in February. In April, `a` and `c` have rows, and nobody had any in March."""
-    assert query(cube, ["active"], ["month"]) == [(1, 2), (2, 3), (4, 2)]
+    assert query(cube, ["active"], ["month"]) == [(1, 2), (2, 3), (3, 2), (4, 2)]
     assert query(cube, ["best_before"], ["region"]) == [("north", 5), ("south", 8)]
 
 
@@ -128,6 +128,7 @@ def test_a_running_total_includes_the_months_in_which_only_a_shifted_measure_has
     assert query(cube, ["before", "running"], ["year", "month"]) == [
         (2024, 1, None, None),
         (2024, 2, 5, 5),
+        (2024, 3, 10, 15),
         (2024, 4, None, 15),
     ]
 
@@ -135,13 +136,13 @@ def test_a_running_total_includes_the_months_in_which_only_a_shifted_measure_has
 @pytest.mark.parametrize(
     ("measure", "expected"),
     [
-        ("rank", [("a", 2), ("c", None)]),
-        ("rank_of_growth", [("a", 2), ("c", 1)]),
-        ("rank_of_rows", [("a", 1), ("c", None)]),
-        ("part", [("a", 0.2), ("c", None)]),
+        ("rank", [("a", 2), ("b", 1), ("c", None)]),
+        ("rank_of_growth", [("a", 2), ("b", 1), ("c", 1)]),
+        ("rank_of_rows", [("a", 1), ("b", 1), ("c", None)]),
+        ("part", [("a", 0.2), ("b", 0.8), ("c", None)]),
     ],
 )
-def test_a_shop_without_rows_is_not_shown_but_stays_a_rival(cube, measure, expected):
+def test_a_shop_without_rows_is_shown_and_compared_if_it_has_a_value(cube, measure, expected):
     rows = query(cube, [measure], ["year", "month", "region", "name"], where={"month": 2})
     assert [row[3:] for row in rows] == expected
 
@@ -149,7 +150,7 @@ def test_a_shop_without_rows_is_not_shown_but_stays_a_rival(cube, measure, expec
 def test_a_shop_is_no_rival_when_no_measure_looks_back_at_it_any_more(cube):
     """In April, `b` would have a growth of 0. It still has a value to date."""
     rows = query(cube, ["rank_of_growth", "to_date"], ["year", "month", "region", "name"])
-    assert [(month, rank) for _, month, _, name, rank, _ in rows if name == "a"] == [(1, 1), (2, 2), (4, 1)]
+    assert [(month, rank) for _, month, _, name, rank, _ in rows if name == "a"] == [(1, 1), (2, 2), (3, 1), (4, 1)]
 
 
 def test_siblings_without_a_window_are_all_children_of_the_parent(cube):

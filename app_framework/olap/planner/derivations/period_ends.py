@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from app_framework.database.model.datatype import BIGINT
 from app_framework.database.model.quoting import quote
-from app_framework.olap.model.aggregation import SUM
+from app_framework.olap.model.aggregation import COUNT, COUNTS, SUM
 from app_framework.olap.model.calculation import (
+    At,
     AtEnd,
     Closing,
     Cumulative,
@@ -24,6 +26,7 @@ from app_framework.olap.model.cube_model import (
     AggregateMeasure,
     CalculatedMeasure,
     FormulaMeasure,
+    Measure,
     applications_of,
     built_on,
     uses_of,
@@ -61,6 +64,8 @@ def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
     if walk.merged:
         demand, base = _mark_valued_in_any(demand, base)
     last = _fit_last_member(demand, replace(last, base=walk.valued_by or base, look_back=look_back))
+    if walk.counts_members and find_valued(last.base, demand.known).kind in COUNTS:
+        last = replace(last, counts_zero=True)
     end = AtEnd(f"#each {demand.name}", demand.name, last)
     if not moves and not cuboid.windows:  # each cell gets its last day anyway, whoever has rows on it
         end = replace(end, applications=last.applications)
@@ -127,6 +132,8 @@ def read_balance(demand: Demand, closing: Closing) -> Derivation:
         empty=_reads_other_days(demand, closing.of),
     )
     last = _fit_last_member(demand, last)
+    if find_valued(closing.of, demand.known).kind in COUNTS:
+        demand, last = _end_with_rows(demand, last)
     demand, read = mask_foreign_cells(demand, closing.of)
     end = _leave_filters(demand, closing, AtEnd(f"#each {demand.name}", read, last))
     if not closing.merged:
@@ -135,6 +142,37 @@ def read_balance(demand: Demand, closing: Closing) -> Derivation:
     merged = Earlier("", read, replace(end, of="", read=""))
     rows = Read(demand.view.of(merged), read, demand.groupings)
     return demand.compute_as(merged, LastMembers(accounts, last, is_joined=False), rows)
+
+
+def _end_with_rows(demand: Demand, last: LastMember) -> tuple[Demand, LastMember]:
+    """Return the last member of a count, which has a value wherever there are rows, be it 0.
+
+    Under a condition on time or on a slicing level, only the rows that pass it count: a plan has days of its own.
+    """
+    steps = []
+    count = demand.known[last.base]
+    while isinstance(count, CalculatedMeasure) and isinstance(count.calculation, Filtered | At):
+        step = count.calculation
+        held = tuple(condition for condition in step.conditions if holds_along(condition, last.level))
+        steps += [replace(step, conditions=held)] if held else []
+        count = demand.known[step.of]
+    if not isinstance(count, AggregateMeasure) or not (steps or last.context):
+        return demand, replace(last, counts_zero=True)
+    rows: Measure = _find_row_count(count, demand.known)
+    demand = demand.with_derived(rows)
+    for step in reversed(steps):
+        rows = demand.copy_measure(f"#rows {rows.name} {demand.name}", replace(step, of=rows.name))
+        demand = demand.with_derived(rows)
+    return demand, replace(last, base=rows.name)
+
+
+def _find_row_count(count: AggregateMeasure, known: Mapping[str, Measure]) -> AggregateMeasure:
+    """Return the number of rows in the table of a count. Data cubes compute only their own measures."""
+    if not count.applications:
+        return ROWS
+    aggregates = (measure for measure in known.values() if isinstance(measure, AggregateMeasure))
+    alike = (measure for measure in aggregates if measure.applications == count.applications)
+    return next((measure for measure in alike if measure.kind == COUNT.name and not measure.arguments), count)
 
 
 def close_per_member(demand: Demand, closing: Closing) -> Demand:

@@ -1,0 +1,94 @@
+"""A range of dates that consists of whole periods filters a budget. Expected values are added up in plain Python."""
+
+import csv
+import random
+from datetime import date, timedelta
+
+import pytest
+
+from app_framework.olap import CubeQuery, Manager
+from app_framework.testing import DistributionTestHelper
+from tests.distribution.model.generated_budgets import DAYS, WHOLES, prepare, read_cells
+from tests.examples import sample
+
+pytestmark = pytest.mark.slow
+VARIANCE = {"variance": {"formula": "coalesce(sold, 0) - coalesce(target, 0)"}}
+TESTED = [whole for whole in WHOLES if whole.name in "acdg"]
+DAY = timedelta(1)
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("ranges")
+
+
+@pytest.fixture(scope="module")
+def node(folder):
+    with prepare(folder, TESTED).run() as context:
+        yield context
+
+
+def add_up(folder, table, first, last, group):
+    with (folder / f"{table}.csv").open() as lines:
+        rows = [row for row in csv.DictReader(lines) if group == "staff" or row["shop"] == "south"]
+    amounts = [int(row["amount"]) for row in rows if first <= date.fromisoformat(row["booked"]) <= last]
+    return sum(amounts) if amounts else None
+
+
+@pytest.mark.parametrize("seed", sample(1, range(5)))
+@pytest.mark.parametrize("whole", TESTED, ids=lambda whole: whole.calendar)
+def test_whole_periods_have_a_budget_and_cut_ones_have_no_variance(node, folder, whole, seed):
+    chance = random.Random(f"{whole.name} {seed}")
+    starts = [day for day in DAYS[550:1000] if whole.find_members(day) != whole.find_members(day - DAY)]
+    for shape in ("closed", "from", "below", "cut"):
+        first, after = sorted(chance.sample(starts, 2))
+        days, bounds = {
+            "closed": ((first, after - DAY), {"above": first - DAY, "to": after - DAY}),
+            "from": ((first, date.max), {"from": first}),
+            "below": ((date.min, after - DAY), {"below": after}),
+            "cut": ((first, after), {"from": first, "to": after}),
+        }[shape]
+        where = {"date": {key: str(day) for key, day in bounds.items()}}
+        group = chance.choice(["staff", "south"])
+        sold, target = (add_up(folder, whole.part(table), *days, group) for table in ("sales", "budget"))
+        expected = (sold, None, None) if shape == "cut" else (sold, target, (sold or 0) - (target or 0))
+        names = ["sold", "target", "variance"]
+        filtered = {f"in {name}": {"filter": name, "where": where} for name in names}
+        found = [
+            read_cells(node, whole.name, names, group=group, define=VARIANCE, where=where),
+            read_cells(node, whole.name, names, group=group, define=VARIANCE, any=[where, {"year": 1999}]),
+            read_cells(node, whole.name, [*filtered], group=group, define=VARIANCE | filtered),
+        ]
+        assert found == [{(): expected}] * 3, (where, group)
+
+
+def test_a_range_is_not_reported_as_a_relative_period(node):
+    query = CubeQuery(["target"], where={"date": {"from": "2025-01-01", "to": "2025-02-28"}})
+    cells = node[Manager].cube("a").query_sync(query)
+    assert cells.rows[0][0]
+    assert not cells.periods
+    assert not cells.hints
+
+
+@pytest.mark.promise
+def test_a_range_filters_the_budget_of_another_node():
+    def write_model(name, levels, amounts):
+        rows = [{"day": date.fromisoformat(day), "amount": amount} for day, amount in amounts.items()]
+        dimensions = {"Time": {"date": "day", "levels": levels}}
+        return {"rows": {name: rows}, "dimensions": dimensions, "measures": {name: {"sum": "amount"}}, "derive": False}
+
+    sold = write_model("sold", ["year", "month", "date"], {"2025-01-10": 160, "2025-02-03": 540, "2025-03-04": 9})
+    target = write_model("target", ["year", "month"], {"2025-01-01": 200, "2025-02-01": 500, "2026-03-01": 300})
+    with DistributionTestHelper() as nodes:
+        nodes.data_node("a", application="selling", **sold)
+        nodes.data_node("b", application="planning", **target)
+        world = nodes.query_node("world", {"selling": [], "planning": []})
+
+        def ask(bounds):
+            return world.ask(
+                CubeQuery(["sold", "target", "variance"], where={"date": bounds}, define=VARIANCE)
+            ).cells.rows
+
+        assert ask({"from": "2025-01-01", "to": "2025-02-28"}) == [(700, 700, 0)]
+        assert ask({"from": "2025-02-01"}) == [(549, 800, -251)]
+        assert ask({"from": "2025-01-01", "to": "2025-02-27"}) == [(700, None, None)]
