@@ -153,6 +153,16 @@ class NaiveCalendars:
         """Return whether a level belongs to a date, even if its members come back, as seasons do."""
         return any(self._find_date(other, level) for other in self._model.levels.values() if other.family in TIMES)
 
+    def is_same_date(self, level: NaiveLevel, way: NaiveLevel) -> bool:
+        """Return whether a level is computed from the date of another one, or is in its calendar table."""
+        date = self._find_date(way, way)
+        return date is not None and level in (*date.computed, *date.listed)
+
+    def is_date(self, level: NaiveLevel) -> bool:
+        """Return whether the members of a level are the dates or times themselves, and no longer periods."""
+        calendar = self.find(level)
+        return level.family in TIMES and calendar is not None and calendar.is_daily
+
     def is_stretch(self, table: str, levels: Iterable[NaiveLevel]) -> bool:
         """Return whether the members of some levels never come back, unlike the months without their year."""
         members = ", ".join(sorted(level.column for level in levels))
