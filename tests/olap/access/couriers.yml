@@ -107,7 +107,7 @@ schemas:
               first_weight: {first: weight, by: scanned}
               last_weight: {last: weight, by: scanned}
               full_loads: {filter: shipped, where: {load: full}, any: [{unit: kg}, {speed: fast}]}
-              by_bike: {at: shipped, members: {service: bike}}
+              by_bike: {at: shipped, members: {service: bike}, ignore: [Firm]}
               overall: {total: shipped, hierarchy: Firm, ignore: [Firm]}
               portion: {share: shipped, hierarchy: Driver, ignore: [Firm]}
               of_depot: {parent_value: shipped, hierarchy: Driver, ignore: [Firm]}
