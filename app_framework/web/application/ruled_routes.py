@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -10,10 +11,12 @@ from app_framework.security import AccessRule, AccessRules
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.errors import UnmatchedRulesError
-from app_framework.security.rule_owners import DATA_AREAS, NodeRules, list_node_rules
+from app_framework.security.ineffective_rules import Side, find_shadowed_rules, find_uncovered_routes
+from app_framework.security.rule_owners import DATA_AREAS, ApplicationRules, NodeRules, list_node_rules
 from app_framework.security.unmatched_rules import (
     Kind,
     RoutePattern,
+    RuleProblem,
     find_unknown_names,
     find_unmatched_rules,
     list_restricting,
@@ -23,6 +26,7 @@ from app_framework.web.app import Later, Routes
 if TYPE_CHECKING:
     from app_framework.boot import EndpointRegistry, Environment
     from app_framework.web.application.ownership import Owners
+    from app_framework.web.application.route_tree import OwnRoute
 
 _ANY_ROUTE = RoutePattern(("**",))
 _STORES: Mapping[Kind, str] = {"database": "documents.databases", "keyed table": "tables"}
@@ -55,7 +59,7 @@ class RuledRoutes:
         self._registry = registry
 
     def check(self, rules: AccessRules, of_node: NodeRules, environment: Environment, *, has_viewers: bool) -> None:
-        """Refuse the rules that restrict, and match no route or misspell a document database or a keyed table.
+        """Refuse the rules that restrict, and miss their routes, never decide, or misspell the name of a store.
 
         Raises:
             UnmatchedRulesError: it names each of them.
@@ -69,8 +73,30 @@ class RuledRoutes:
             declared = environment.get(section)
             names = list(declared) if isinstance(declared, dict) else []
             problems += find_unknown_names(of_node.list_meant_for_node(), kind, names, may_be_elsewhere=True)
+        problems = problems or self._find_ineffective(rules, of_node, restricting)
         if problems:
             raise UnmatchedRulesError([(problem.rule.position, problem.text) for problem in problems])
+
+    def _find_ineffective(
+        self, rules: AccessRules, of_node: NodeRules, restricting: Sequence[AccessRule]
+    ) -> list[RuleProblem]:
+        """Return the problems of rules that match a route, and still leave open what they are meant for."""
+        problems = list(find_shadowed_rules(Side(of_node, of_node.list_meant_for_node(), self._matches_node)))
+        if self._owners.sources.has_routes:
+            own = ApplicationRules(rules)
+            problems += find_shadowed_rules(Side(own, own._given, self._matches_application))
+            unguarded = _list_patterns(route for route in self._owners.tree if not _has_own_rights(route))
+            meant = (rule for rule in restricting if rule.owner != "node")
+            problems += find_uncovered_routes(own, meant, unguarded)
+        return list(dict.fromkeys(problems))
+
+    def _matches_node(self, rule: AccessRule) -> bool:
+        return _matches(rule, self._of_node)
+
+    def _matches_application(self, rule: AccessRule) -> bool:
+        if rule.owner is None and self._owners.is_for_node(rule):
+            return False
+        return _matches(rule, self._of_application) or (self._may_serve_more(rule) and not self._matches_node(rule))
 
     def _matches_below(self, given: Sequence[AccessRule], rule: AccessRule) -> bool:
         wider = [other for other in list_node_rules([rule]) if other != rule]
@@ -100,11 +126,7 @@ class RuledRoutes:
 
     @cached_property
     def _of_application(self) -> list[RoutePattern]:
-        return [
-            RoutePattern.of(route.path if route.app is None else f"{route.path}/{{rest:path}}", route.methods)
-            for route in self._owners.tree
-            if not route.inner
-        ]
+        return _list_patterns(self._owners.tree)
 
     def _may_serve_more(self, rule: AccessRule) -> bool:
         """Return whether a front end, or middleware that answers or rewrites requests, can serve paths of a rule."""
@@ -117,6 +139,24 @@ class RuledRoutes:
             return True
         path = rule.path.removesuffix("/**").replace("*", "1") or "/"
         return tree.has_frontend({"type": "http", "method": "GET", "path": path, "headers": []})
+
+
+def _has_own_rights(route: OwnRoute) -> bool:
+    """Return whether a route has `requires`, or is the empty page that FastAPI adds below `/docs`."""
+    return bool(route.guards) or route.route.name == "swagger_ui_redirect"
+
+
+def _list_patterns(routes: Iterable[OwnRoute]) -> list[RoutePattern]:
+    return [
+        RoutePattern.of(route.path if route.app is None else f"{route.path}/{{rest:path}}", route.methods)
+        for route in routes
+        if not route.inner
+    ]
+
+
+def _matches(rule: AccessRule, routes: Sequence[RoutePattern]) -> bool:
+    """Return whether a rule matches one of some routes. A starter's rule gets no benefit of the doubt here."""
+    return not any(find_unmatched_rules((), [replace(rule, is_of_starter=False)], lambda _: routes))
 
 
 def _list_undeclared(route_set: Routes, skipped: str) -> Iterable[RoutePattern]:

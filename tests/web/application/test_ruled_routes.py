@@ -5,7 +5,7 @@ from fastapi import APIRouter, FastAPI
 from starlette.middleware import Middleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.responses import PlainTextResponse
-from starlette.routing import Mount
+from starlette.routing import Mount, Route
 
 from app_framework import Application, auto_configuration
 from app_framework.security.properties import SecurityProperties
@@ -59,13 +59,79 @@ def test_a_rule_that_restricts_no_route_fails_the_start(rules, more, advice):
         ([{"path": "/absent", "role": "anyone"}, {"path": "/absent/too", "role": "reader"}], []),
         ([for_admins("/databases/hr")], []),  # another node may have that starter
         ([for_admins("/private/**")], [ANYTHING]),
+        ([for_admins("/docs")], [FastAPI()]),
         ([for_admins("/v1/admin/**")], [Middleware(Rewrite)]),
-        ([for_admins("/inner/notes")], [Mount("/inner", FastAPI(routes=router.routes))]),
+        ([for_admins("/inner/notes")], [Mount("/inner", FastAPI(routes=[Route("/notes", show_token)]))]),
     ],
 )
 def test_other_rules_are_accepted(rules, more):
     with runner_of([router, *more], *rules).run() as context:
         assert Client(context).get("/notes").status_code == 401
+
+
+PUBLIC = {"path": "/**", "role": "anyone"}
+BELOW_ADMIN = for_admins("/admin/**")
+
+
+@pytest.mark.parametrize(
+    ("rules", "advice"),
+    [
+        ([PUBLIC, BELOW_ADMIN], "Move it before that rule"),
+        ([PUBLIC, {"path": "/notes", "role": "reader"}], "Move it before that rule"),
+        ([{**PUBLIC, "methods": ["GET"]}, BELOW_ADMIN], "does not protect GET"),
+        ([{"path": "/admin/**", "role": "writer"}, {"path": "/admin/prices", "groups": ["buyers"]}], "protect PUT"),
+        ([{"path": "/**", "groups": ["staff"]}, {"path": "/notes", "groups": ["board"]}], "decides alone"),
+        ([{"path": "/notes", "role": "reader"}, for_admins("/notes")], "Write one rule"),
+        ([{"path": "/actuator/**", "role": "reader"}, for_admins("/actuator/info")], "/actuator/** comes first"),
+        ([{**PUBLIC, "for": "node"}, for_admins("/databases/hr")], "Move it before that rule"),
+    ],
+)
+def test_a_rule_behind_a_wider_one_that_demands_less_fails_the_start(rules, advice):
+    assert advice in runner_of([router], *rules).fails().description
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        [BELOW_ADMIN, PUBLIC],
+        [{"path": "/admin/prices", "role": "writer"}, BELOW_ADMIN],
+        [{"path": "/admin/**", "methods": ["PUT"], "role": "writer"}, BELOW_ADMIN],
+        [{**PUBLIC, "methods": ["DELETE"]}, BELOW_ADMIN],  # no such route
+        [{"path": "/**", "groups": ["staff"]}, BELOW_ADMIN],
+        [BELOW_ADMIN, PUBLIC, for_admins("/actuator/info"), for_admins("/**")],  # these still restrict the node
+        [{**PUBLIC, "for": "node"}, BELOW_ADMIN],
+        [BELOW_ADMIN, {"path": "/database/**", "role": "writer"}, for_admins("/database/branches/master")],
+    ],
+)
+def test_rules_that_take_effect_in_their_order_are_accepted(rules):
+    with runner_of([router], *rules).run() as context:
+        assert Client(context, token="reader").get("/admin/users/ana").status_code == 403
+
+
+@pytest.mark.parametrize(
+    ("path", "advice"),
+    [
+        ("/admin/users/{name}", "/admin/users/*"),
+        ("/admin/users/:name", "/admin/users/*"),
+        ("/admin/users/<int:id>", "/admin/users/*"),
+        ("/admin/{rest:path}", "/admin/**"),
+        ("/databases/{database}/docs", "/databases/*/docs"),
+    ],
+)
+def test_a_rule_with_the_parameter_of_a_route_fails_the_start(path, advice):
+    assert f"write {advice}" in runner_of([router], for_admins(path)).fails().description
+
+
+@pytest.mark.parametrize(
+    "sources", [[router, Route("/admin", PlainTextResponse("a page"))], [Mount("/admin", PlainTextResponse("a page"))]]
+)
+def test_a_rule_that_leaves_the_routes_below_it_open_fails_the_start(sources):
+    assert "Write /admin/**" in runner_of(sources, for_admins("/admin")).fails().description
+    below = {"path": "/admin/**", "methods": ["GET", "PUT"], "role": "anyone"}
+    with runner_of(sources, for_admins("/admin"), below).run() as context:
+        assert [Client(context).get(path).status_code for path in ("/admin", "/admin/users/ana")] == [401, 200]
+    with runner_of(sources, for_admins("/admin"), for_admins("/**")).run():
+        pass  # the routes below need as much
 
 
 def test_a_misspelt_document_database_fails_the_start():
@@ -104,3 +170,10 @@ def test_the_rules_of_a_starter_stay_behind_those_of_the_application():
         security = context[SecurityProperties]
     assert [rule.path for rule in security.access_rules] == ["/notes", "/admin/**", "/reports/**", "/notes"]
     assert [(rule.cube, *rule.groups) for rule in security.cube_rules] == [("sales", "staff"), ("pay", "board")]
+
+
+def test_a_wildcard_of_the_application_lifts_no_rule_of_a_starter():
+    runner = ContextRunner([WebAutoConfiguration, Company], sources=[router, Users])
+    failure = runner.properties({"security.access-rules": [PUBLIC], "server.enabled": False}).fails()
+    assert "repeat it before yours" in failure.description
+    assert "/reports" not in failure.description  # the application has no such route
