@@ -18,7 +18,7 @@ from app_framework.boot.context import core_of
 from app_framework.boot.decorators import RouterMarker, marker_of
 from app_framework.boot.graph.scanning import Scan, import_scanned
 from app_framework.boot.inspection.unreached import ROUTER_ADVICE
-from app_framework.web.application.parts import find_nested, is_application, is_served, list_parts
+from app_framework.web.application.parts import find_nested, is_application, is_served, list_parts, list_wrapped
 from app_framework.web.errors import RouteSourcesError
 
 if TYPE_CHECKING:
@@ -82,7 +82,8 @@ class ModuleObjects:
             others: further objects whose parts are served.
 
         Raises:
-            RouteSourcesError: if it is middleware, which may be a login, or the application has no route at all.
+            RouteSourcesError: if it is middleware, which may be a login, or has the guards of a served router, or the
+                application has no route at all.
         """
         if not self._found:
             return {}
@@ -100,6 +101,7 @@ class ModuleObjects:
             )
         ignored = self._context.environment.bind(AppProperties).ignore_warnings
         unserved = [target for target in unserved if not is_ignored(self._warn(target), ignored)]
+        self._check_bypassed(served, unserved)
         has_routes = any(map(_has_routes, served)) or any(
             id(target) in reached and _has_routes(target) for target in self._found.values()
         )
@@ -110,6 +112,22 @@ class ModuleObjects:
                 f"{'. '.join(advice)}. {offer_to_ignore(self.describe(unserved[0]))}",
             )
         return {self.describe(target): self._warn(target) for target in unserved}
+
+    def _check_bypassed(self, served: Sequence[object], unserved: Sequence[object]) -> None:
+        """Refuse a router that is served by itself, while the object that includes it behind guards is not."""
+        for whole in unserved:
+            parts = [whole, *list_parts([whole])]
+            ids = set(map(id, parts))
+            routers = [router for router in served if isinstance(router, Router) and _is_included(router, ids)]
+            own = {*map(id, routers), *map(id, list_parts(routers))}
+            if routers and any(_adds_guards(part) for part in parts if id(part) not in own):
+                name = self.describe(whole)
+                description = f"{name} is not served, so these routers would lack the guards that it gives them:"
+                raise RouteSourcesError(
+                    self._list(description, routers),
+                    f"List {name} in Application(sources=[…]), and neither mark nor list these routers. Only if they "
+                    f'need none of its dependencies and middleware, add "{name}" to app.ignore-warnings.',
+                )
 
     def _list(self, description: str, targets: Iterable[object]) -> str:
         return "\n".join([description, *(f"  {self.describe(target)}" for target in targets)])
@@ -130,6 +148,19 @@ def _is_used(target: object, reached: set[int]) -> bool:
     if isinstance(target, Router):
         return is_served(target, reached)
     return id(target) in reached
+
+
+def _is_included(router: Router, parts: set[int]) -> bool:
+    return not parts.isdisjoint(map(id, (router, *router.routes)))
+
+
+def _adds_guards(part: object) -> bool:
+    """Return whether a part is middleware, or gives dependencies to the routes inside it."""
+    if isinstance(part, Router):
+        return bool(getattr(part, "dependencies", ()))
+    if isinstance(part, BaseRoute):
+        return bool(getattr(getattr(part, "include_context", None), "dependencies", ()))
+    return isinstance(part, Middleware) or bool(list_wrapped(part))
 
 
 def _has_routes(target: object) -> bool:

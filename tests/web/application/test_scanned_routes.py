@@ -164,6 +164,17 @@ def test_a_router_that_would_be_served_twice_stops_the_start(
     assert "guards that they have there: shop.web.router" in refuse(project)
 
 
+@pytest.mark.parametrize("way", ["included", "nested", "in a router", "mounted", "by its routes"])
+def test_a_marked_router_is_not_served_without_the_guards_of_what_includes_it(project: Project, way: str) -> None:
+    write(project, SCANNED, web=MARKED + INCLUSIONS[way])
+    assert "lack the guards that it gives them: shop.web.router" in refuse(project)
+
+
+def test_an_unserved_application_without_guards_does_not_stop_a_marked_router(project: Project) -> None:
+    write(project, SCANNED, web=f"{MARKED}api = FastAPI()\napi.include_router(router)")
+    assert serve(project, "/orders") == [200]
+
+
 def test_a_listed_application_is_served_only_behind_its_middleware(project: Project) -> None:
     main = "from shop.web import *\napp = Application(sources=[api, Mount('/in', Login(api))])"
     write(project, main, web="api = add(FastAPI(), '/orders')")
