@@ -66,3 +66,12 @@ def test_a_folder_that_exists_is_left_as_it_is(tmp_path):
 def test_the_schema_of_a_new_project_does_not_open_the_folder_of_its_database(tmp_path):
     write_schema(ContextRunner().prepare().environment, tmp_path / DEFAULT_PLACE)
     assert read_mode(tmp_path / ".app") == 0o700
+
+
+def test_a_new_folder_of_the_analytic_database_is_private(tmp_path):
+    settings = {
+        "database.path": str(tmp_path / "cubes" / "shop.duckdb"),
+        "database.tables.sales.columns": {"id": "int"},
+    }
+    with ContextRunner().only("database").properties(settings).run():
+        assert read_mode(tmp_path / "cubes") == 0o700
