@@ -74,14 +74,25 @@ def _find_calls(files: Iterable[OwnFile], environment: Environment) -> Iterator[
         tree = parse_text(file.text) if models else None
         if tree is None:
             continue
-        for node in ast.walk(tree):
-            # A default of a parameter is left alone: injection replaces it.
-            call = node.value if isinstance(node, ast.Return | ast.Assign | ast.Attribute) else None
+        for call in _list_used_values(tree):
             if not isinstance(call, ast.Call) or call.args or call.keywords:
                 continue
             model = models.get(ast.unparse(call.func))
             if model is not None and (key := _find_missed_key(model, environment, None)):
                 yield _Finding(f"{model.__name__}() in {file.name}", f"{file.path.name}:{call.lineno}", model, key)
+
+
+def _list_used_values(tree: ast.Module) -> Iterator[ast.expr | None]:
+    """Yield the expressions that a module keeps or passes on. Injection replaces the default of a parameter."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Return | ast.Assign | ast.Attribute):
+            yield node.value
+    # In a function, such an argument is usually that of a unit test.
+    for statement in tree.body:
+        if not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            for call in ast.walk(statement):
+                if isinstance(call, ast.Call):
+                    yield from (*call.args, *(keyword.value for keyword in call.keywords))
 
 
 def _find_missed_key(

@@ -34,6 +34,7 @@ def write(project, code):
         ("settings = ShopProperties()", "shop.config.settings (config.py:7)"),
         ("settings = ShopProperties(export_key='other')", "shop.config.settings (config.py:7)"),
         ("KEY = ShopProperties().export_key", "ShopProperties() in shop.config (config.py:7)"),
+        ("signer = dict(settings=ShopProperties())", "ShopProperties() in shop.config (config.py:7)"),
         ("@functools.cache\ndef get(): return ShopProperties()", "ShopProperties() in shop.config (config.py:8)"),
         ("class Export:\n    settings = ShopProperties()", "ShopProperties() in shop.config (config.py:8)"),
     ],
