@@ -41,6 +41,18 @@ def check_declared(context: ApplicationContext) -> None:
         ModuleObjects(context).check_unserved(served)
 
 
+def list_declared_areas(context: ApplicationContext) -> set[str] | None:
+    """Return the first steps of the application's routes, or None if a bean provides routes."""
+    from fastapi.routing import iter_route_contexts
+
+    definitions = [definition for definition in context.definitions.values() if any(map(definition.satisfies, _KINDS))]
+    if any(definition.kind is not FactoryKind.VALUE for definition in definitions):
+        return None
+    values = [*(definition.factory() for definition in definitions), *list_wrappers(core_of(context).options.sources)]
+    routes = [part for part in (*values, *list_parts(values)) if isinstance(part, BaseRoute)]
+    return {(route.path or "")[1:].partition("/")[0] for route in iter_route_contexts(routes)}
+
+
 def check_served(context: ApplicationContext, served: Sequence[object], bean_modules: dict[int, str]) -> None:
     """Refuse routers that are served twice, and changes that only a scan has made.
 

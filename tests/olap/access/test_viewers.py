@@ -281,6 +281,7 @@ def test_an_access_rule_can_demand_more(tmp_path):
         ("{cube: sales, groups: a, columns: [cost], hide: margin}", "only hidden names read"),
         ("{cube: sales, groups: a, columns: [product], hide: product}", "only hidden names read"),
         ("{cube: whole, groups: a, columns: [id]}", "write rules for 'seen'"),
+        ("{cube: whole, groups: a, where: {nothing: 1}}", "write {cube: seen, groups: [a], where: all}"),
         ("{cube: sales, groups: a, where: everything}", "or `all` if the rule gives all rows"),
         (
             "{cube: whole, groups: a, where: *own, hide: margin}\n    - {cube: sold, groups: a, columns: [cost]}",
