@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from app_framework.security.access_rules import WEBSOCKET, AccessRule, AccessRules, _is_lower
-from app_framework.security.unmatched_rules import RoutePattern, RuleProblem
+from app_framework.security.unmatched_rules import RoutePattern, RuleProblem, list_restricting
 
 _METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", WEBSOCKET)
 _UNNAMED = "\0"
@@ -35,6 +35,22 @@ def find_shadowed_rules(side: Side) -> Iterator[RuleProblem]:
             if side.has_route(replace(rule, methods=frozenset({method}))):
                 yield RuleProblem(rule, _explain(earlier, rule, method))
                 break
+
+
+def find_open_queries(rules: AccessRules) -> Iterator[RuleProblem]:
+    """Yield a problem for each of the node's rules that restricts a cube's queries by GET, but not those by POST."""
+    for rule in list_restricting(rules._given):
+        if rule.first_step != "cubes" or rule.only_restricts or rule.is_of_starter or "GET" not in rule.methods:
+            continue
+        cube = rule.path.removeprefix("/cubes").removeprefix("/").partition("/")[0].replace("*", _UNNAMED)
+        path = f"/cubes/{cube}/query"
+        is_decided = any("POST" in other.methods and other.leads("POST", path) for other in rules._given)
+        if rule.leads("GET", path) and not is_decided and _demands_less(rules, rule, "POST", path):
+            text = (
+                f"the access rule for {rule.path} protects no rows, because queries are also sent by POST. Add POST to"
+                " its `methods`."
+            )
+            yield RuleProblem(rule, text)
 
 
 def find_uncovered_routes(

@@ -11,7 +11,7 @@ from app_framework.security import AccessRule, AccessRules
 from app_framework.security.access_rules import WEBSOCKET
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.errors import UnmatchedRulesError
-from app_framework.security.ineffective_rules import Side, find_shadowed_rules, find_uncovered_routes
+from app_framework.security.ineffective_rules import Side, find_open_queries, find_shadowed_rules, find_uncovered_routes
 from app_framework.security.rule_owners import DATA_AREAS, ApplicationRules, NodeRules, list_node_rules
 from app_framework.security.unmatched_rules import (
     Kind,
@@ -82,6 +82,7 @@ class RuledRoutes:
     ) -> list[RuleProblem]:
         """Return the problems of rules that match a route, and still leave open what they are meant for."""
         problems = list(find_shadowed_rules(Side(of_node, of_node.list_meant_for_node(), self._matches_node)))
+        problems += find_open_queries(of_node)
         if self._owners.sources.has_routes:
             own = ApplicationRules(rules)
             problems += find_shadowed_rules(Side(own, own._given, self._matches_application))

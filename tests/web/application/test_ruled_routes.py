@@ -134,6 +134,13 @@ def test_a_rule_that_leaves_the_routes_below_it_open_fails_the_start(sources):
         pass  # the routes below need as much
 
 
+@pytest.mark.parametrize("path", ["/cubes/pay", "/cubes/**", "/cubes/*/query"])
+def test_a_rule_for_reading_a_cube_must_cover_its_queries_by_post(path):
+    assert "Add POST to its `methods`" in runner_of([], for_admins(path, methods=["GET"])).fails().description
+    with runner_of([], for_admins(path, methods=["GET", "POST"])).run():
+        pass
+
+
 def test_a_misspelt_document_database_fails_the_start():
     runner = ContextRunner.of(Application("shop", [Users])).properties({"documents.databases.Payroll": {}})
     misspelt = runner.properties({"security.access-rules": [for_admins("/databases/Payrol")], "server.enabled": False})
