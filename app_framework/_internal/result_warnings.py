@@ -74,14 +74,23 @@ def count_left_out(warnings: Iterable[ResultWarning]) -> dict[str, int]:
 def has_faults(warnings: Iterable[ResultWarning]) -> bool:
     """Return whether warnings say more than that rows are left out.
 
-    Those belong to a version of the data, and may stay for months. So they stop neither a result nor its caching.
+    Those belong to a version of the data, and may stay for months. So they do not stop the caching of a result.
     """
     return any(warning.get("reason") != LEFT_OUT for warning in warnings)
 
 
+def is_incomplete(warning: ResultWarning) -> bool:
+    """Return whether a warning says that the numbers may be those of no state that the data has ever had.
+
+    A table that is behind has an earlier state, rows that are left out are not in the table, and those of an unfinished
+    move are counted on their owner.
+    """
+    return warning.get("reason") not in (BEHIND, LEFT_OUT) and not warning.get("moving")
+
+
 def needs_consent(warning: ResultWarning) -> bool:
-    """Return whether a warning needs the caller's consent, because any number of rows may be uncounted."""
-    return warning.get("reason") not in (DIFFERS, LEFT_OUT) and not warning.get("moving")
+    """Return whether a warning needs the consent of a caller that shows none. It cannot see the age of rows either."""
+    return is_incomplete(warning) or warning.get("reason") == BEHIND
 
 
 def describe_warnings(warnings: Iterable[ResultWarning], show: Callable[[object], str] = str) -> str:

@@ -71,7 +71,7 @@ class AnswerSource:
 
         def list_members(level: str) -> list[Any]:
             try:
-                return complete(self._blocking.members(level, limit=MEMBERS_MAX))
+                return complete(self._blocking.members(level, limit=MEMBERS_MAX, unavailable="partial"))
             except (UserError, BlockedLoopError):  # a user may have no right to list members
                 return list(answer[level])
 

@@ -6,7 +6,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import wraps
 from inspect import Parameter, iscoroutinefunction, signature
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar, Unpack, cast
 
 from app_framework._internal.text.row_json import list_rows
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
@@ -233,7 +233,7 @@ class AsyncCube:
             limit: the most rows.
             order: a column to sort by before `limit` applies, or several. ``"-day"`` is descending.
             offset: the number of rows to skip. With it, also with 0, the order is the same in each request.
-            **more: ``branch``, ``version``, ``timeout``.
+            **more: ``branch``, ``version``, ``timeout``, ``unavailable``.
         """
         return await self._access.drillthrough(self.name, cell)
 
@@ -260,6 +260,7 @@ class AsyncCube:
         branch: str = "master",
         version: int | None = None,
         min_version: Mapping[str, int] | None = None,
+        unavailable: Literal["fail", "partial"] = "fail",
     ) -> list[Any]:
         """Return the members of a level in their order, with None at the end.
 
@@ -272,8 +273,11 @@ class AsyncCube:
             branch: the branch to read.
             version: the data version to read; by default the newest.
             min_version: the `versions` of a write that the members must include.
+            unavailable: with "partial", a list that is known to be incomplete is returned with a warning.
         """
         wanted = {"level": level, "prefix": prefix, "limit": limit, "branch": branch, "version": version}
+        if unavailable != "fail":
+            wanted["unavailable"] = unavailable
         found = await self._access.list_members(self.name, _write_fields(**wanted, min_version=min_version or None))
         if found.get("partial"):
             warn(missing_text(found["missing"]))

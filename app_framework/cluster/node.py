@@ -217,8 +217,8 @@ class ClusterNode(ClusterService, ClusterFeatures):
         members = map(session.registry.member, session.releases.lacking(feature))
         return tuple(member.id for member in members if member is not None and member.wants != "witness")
 
-    async def staying(self) -> frozenset[str]:
-        """Return the members that were not stopped, read from the consensus store.
+    async def read_members(self) -> frozenset[str]:
+        """Return the members, also stopped ones, read from the consensus store.
 
         Raises:
             NoQuorumError: the node has no cluster, or its store cannot be read.
@@ -228,7 +228,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         entry = await self.with_store(lambda store: store.get(KEY))
         if entry is None:
             raise NoQuorumError("there is no registry")
-        return frozenset(member.id for member in Registry.from_bytes(entry.value).members if not member.stopped)
+        return frozenset(member.id for member in Registry.from_bytes(entry.value).members)
 
     # -- ClusterService ------------------------------------------------------------------------------------------------
 

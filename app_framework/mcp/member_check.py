@@ -104,7 +104,7 @@ class MemberCheck:
 
     async def _find_missing(self, level: str, kind: DataType, filter_: Filter) -> list[object]:
         if isinstance(filter_, StartsWith):
-            found = await self._manager.members(self._cube, level, prefix=filter_.prefix, limit=1)
+            found = await self._list(level, filter_.prefix, 1)
             return [] if found else [filter_.prefix]
         if isinstance(filter_, HasMembers):
             filter_ = In((*filter_.all, *filter_.none))
@@ -153,7 +153,7 @@ class MemberCheck:
         if isinstance(missing, str):
             if len(members) >= MEMBERS_MAX - 1:
                 prefix = missing[: max(1, len(missing) // 2)]
-                members = [*await self._manager.members(self._cube, level, prefix=prefix, limit=MEMBERS_MAX), *members]
+                members = [*await self._list(level, prefix, MEMBERS_MAX), *members]
             near = await asyncio.to_thread(find_similar, missing, members)
             if not find_containing(missing, near):
                 text += await self._find_elsewhere(missing, level)
@@ -172,10 +172,14 @@ class MemberCheck:
     async def _read(self, level: str) -> Sequence[Any]:
         if level not in self._members:
             read = self._access.check_members(self._cube, level)
-            members = await self._manager.members(self._cube, level, limit=MEMBERS_MAX)
+            members = await self._list(level, None, MEMBERS_MAX)
             self._members[level] = [member for member in members if member is not None]
             read.note(len(members))
         return self._members[level]
+
+    async def _list(self, level: str, prefix: str | None, limit: int) -> tuple[object, ...]:
+        """Return members. The query has been answered, so rows that are missing elsewhere do not concern it."""
+        return await self._manager.members(self._cube, level, prefix=prefix, limit=limit, unavailable="partial")
 
 
 def find_containing(text: str, members: Sequence[Any]) -> list[Any]:

@@ -158,7 +158,7 @@ class CubeTools:
             examples: Sequence[object] = ()
             if time.monotonic() < until_s:
                 read = self._access.check_members(cube, name)
-                examples = await target.members(name, limit=EXAMPLES)
+                examples = await target.members(name, limit=EXAMPLES, unavailable="partial")
                 read.note(len(examples))
             shown = {"name": name, "hierarchy": hierarchy, "type": level["type"], "examples": list(examples)}
             levels.append({**shown, **_describe_item(level)})

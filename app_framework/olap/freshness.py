@@ -6,9 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from app_framework._internal.result_warnings import ResultWarning, has_faults
+from app_framework._internal.result_warnings import ResultWarning, has_faults, is_incomplete
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.base_cube import as_base
+from app_framework.olap.errors import IncompleteAnswerError
 from app_framework.olap.long_queries import is_long, run_off_loop
 
 if TYPE_CHECKING:
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.interfaces import Queryable
-    from app_framework.olap.query import CubeQuery
+    from app_framework.olap.query import CubeQuery, Unavailable
 
 
 def read_state(cube: Queryable) -> str:
@@ -67,6 +68,17 @@ async def catch_up(cube: Queryable, query: CubeQuery) -> None:
 def is_cacheable(cells: CellSet | CellStream) -> bool:
     """Return whether the versions of a result decide its rows and its warnings, so that it can be cached."""
     return not has_faults(cells.missing) if cells.missing else not cells.partial
+
+
+def check_complete(missing: Sequence[ResultWarning], unavailable: Unavailable) -> None:
+    """Check that a result with some warnings lacks no rows, unless its request accepts that.
+
+    Raises:
+        IncompleteAnswerError: it does, or its tables differ between nodes.
+    """
+    if unavailable == "fail" and any(map(is_incomplete, missing)):
+        action = 'The health endpoint has the cause. To read the result anyway, send "unavailable": "partial".'
+        raise IncompleteAnswerError(missing, action)
 
 
 class MarkedMembers(tuple[object, ...]):

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from app_framework.olap.errors import QueryProblem
     from app_framework.olap.execution.cellstream import CellStream
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-    from app_framework.olap.query import CubeQuery
+    from app_framework.olap.query import CubeQuery, Unavailable
     from app_framework.security.cube_rules import ReadablePart
 
 ROWS_MAX = 1_000_000
@@ -83,6 +83,7 @@ class Queryable(Protocol):
         limit: int = 100,
         branch: str = MASTER,
         version: int | None = None,
+        unavailable: Unavailable = "fail",
     ) -> tuple[object, ...]:
         """Return the members of a level, in order."""
 

@@ -113,8 +113,8 @@ def test_any_of_three_nodes_answers_for_all_until_one_is_gone(tmp_path: Path) ->
         until(lambda: rows(first) == WHOLE, "it is back", nodes.describe)
 
 
-def test_a_node_that_is_stopped_for_good_is_not_waited_for(tmp_path: Path) -> None:
-    """`stop` of the cluster is a leave, SIGTERM is none."""
+def test_a_stopped_node_is_required_until_it_is_deregistered(tmp_path: Path) -> None:
+    """Neither SIGTERM nor `stop` of the cluster is a leave."""
     with cluster(tmp_path) as nodes:
         first = start(nodes, "node1")
         for name in ("node2", "node3"):
@@ -127,6 +127,8 @@ def test_a_node_that_is_stopped_for_good_is_not_waited_for(tmp_path: Path) -> No
         until(lambda: rows(first) == WHOLE, "all rows again", nodes.describe)
         assert first.post("/api/cluster/stop", {"node": "node2"}).status_code == 200
         nodes["node2"].wait()
+        until(lambda: ask(first).status_code == 503, "the stopped node is missed", nodes.describe)
+        assert first.post("/api/cluster/deregister", {"node": "node2"}).status_code == 200
         until(lambda: rows(first) == [each for each in WHOLE if each[0] != "south"], "it has left", nodes.describe)
         health = first.get("/actuator/health").json()["components"]["distribution"]
         assert (health["status"], health["details"]["queryCubes"]["world"]["required"]) == ("UP", 2)

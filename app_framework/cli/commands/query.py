@@ -137,7 +137,7 @@ EXAMPLE = "Example: af query flights --by carrier --measure flights,delay --wher
 )
 @click.option("-o", "--output", type=click.Choice(["table", *MEDIA_TYPES]), default="table", help="Output format.")
 @click.option(
-    "--partial", is_flag=True, help="Accept a partial answer if a node does not respond; the missing part is named."
+    "--partial", is_flag=True, help="Accept an answer that lacks rows, as when a node is down; the gap is named."
 )
 @click.option(
     "--prove",

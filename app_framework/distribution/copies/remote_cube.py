@@ -14,8 +14,8 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.base_cube import BaseCube, as_base
 from app_framework.olap.cube import milliseconds_since
 from app_framework.olap.execution.arrow import cell_stream
-from app_framework.olap.freshness import attach_warnings
-from app_framework.olap.query import CubeQuery
+from app_framework.olap.freshness import attach_warnings, check_complete
+from app_framework.olap.query import CubeQuery, Unavailable
 
 if TYPE_CHECKING:
     from app_framework.distribution.copies.cube_copies import CubeCopies
@@ -41,7 +41,9 @@ class RemoteCube:
         """Answer a query."""
         started = time.perf_counter()
         head, body = await self._send("query", query)
-        return read_cells(self.copies.name, head, body, milliseconds_since(started))
+        cells = read_cells(self.copies.name, head, body, milliseconds_since(started))
+        check_complete(cells.missing, query.unavailable)
+        return cells
 
     query_arrow = query
 
@@ -63,15 +65,20 @@ class RemoteCube:
 
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts."""
-        return read_rows(self.copies.name, *await self._send("drillthrough", drillthrough))
+        # The other node always sends its warnings, and one of the last release does not know `unavailable`.
+        sent = drillthrough._copy_with(query=drillthrough.query._copy_with(unavailable="fail"))
+        rows = read_rows(self.copies.name, *await self._send("drillthrough", sent))
+        check_complete(rows.missing, drillthrough.unavailable)
+        return rows
 
     def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts, and block this thread until then."""
         return self._run_from_thread(self.drillthrough(drillthrough))
 
-    async def members(self, level: str, **options: object) -> tuple[object, ...]:
+    async def members(self, level: str, *, unavailable: Unavailable = "fail", **options: object) -> tuple[object, ...]:
         """Return the members of a level."""
         head, _ = await self._send("members", CubeQuery(["-"]), {"level": level, **options})
+        check_complete(head["missing"], unavailable)
         return attach_warnings(head["members"], head["missing"])
 
     def check(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:

@@ -57,19 +57,19 @@ async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[
         await copies.confirm(CubeQuery(["-"], min_version=request.document.get("min-version", {})))
         return [write_line(status=write_json(copies.cluster.read_status()).decode())]
     cube = copies.restrict(request.part)
+    # The asking node refuses an incomplete result. An error from here would only tell it that this node is unavailable.
+    document = {**request.document, "unavailable": "partial"}
     if request.kind == "members":
-        members = await cube.members(**request.document)
+        members = await cube.members(**document)
         return [write_line(members=members, missing=list_result_warnings(members))]
     if request.kind == "drillthrough":
-        cell, problems = await run_off_loop(lambda: read_drillthrough(request.document), if_long=is_long)
+        cell, problems = await run_off_loop(lambda: read_drillthrough(document), if_long=is_long)
         if problems:
             raise QueryError.of(problems)
         await copies.confirm(cell)
         with await cube.drillthrough(keep_own_version(cell, copies.node)) as rows:
             return await asyncio.to_thread(write_rows, rows, check_size)
-    query = await run_off_loop(
-        lambda: keep_own_version(CubeQuery.parse(request.document), copies.node), if_long=is_long
-    )
+    query = await run_off_loop(lambda: keep_own_version(CubeQuery.parse(document), copies.node), if_long=is_long)
     await copies.confirm(query)
     if request.kind == "explain":
         return [write_line(explanation=await cube.explain(query))]

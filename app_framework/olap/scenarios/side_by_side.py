@@ -29,10 +29,10 @@ from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryErro
 from app_framework.olap.execution.arrow import cell_stream
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-from app_framework.olap.freshness import attach_warnings, catch_up, read_state
+from app_framework.olap.freshness import attach_warnings, catch_up, check_complete, read_state
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.long_queries import is_long, read_ahead
-from app_framework.olap.query import CubeQuery, In, NotIn
+from app_framework.olap.query import CubeQuery, In, NotIn, Unavailable
 from app_framework.olap.scenarios.level import BRANCH_LEVEL, BRANCHES_MAX, uses_branch_level
 from app_framework.olap.scenarios.splitting import (
     FILTER_FIELD,
@@ -85,6 +85,7 @@ class SideBySide(FrameworkCube):
         limit: int = 100,
         branch: str = MASTER,
         version: int | None = None,
+        unavailable: Unavailable = "fail",
     ) -> tuple[object, ...]:
         """Return the present branches, which are the same in every branch."""
         if not 0 <= limit <= MEMBERS_MAX:
@@ -92,7 +93,9 @@ class SideBySide(FrameworkCube):
         if version is not None:
             raise refuse("version", "the list of branches has no versions. Leave out `version`.")
         names = [name for name in self.list_branches() if name.startswith(prefix or "")]
-        return attach_warnings(names[:limit], self._list_warnings())
+        warnings = self._list_warnings()
+        check_complete(warnings, unavailable)
+        return attach_warnings(names[:limit], warnings)
 
     def versions(self, query: CubeQuery | None = None) -> Mapping[str, int]:
         """Return the versions that a query would read now."""
@@ -132,6 +135,7 @@ class SideBySide(FrameworkCube):
             raise ServiceUnavailableError("The model changed while the branches were read. Repeat the query.")
         stacked = stack_answers(query, results, template)
         if not query.version and (warnings := self._list_warnings(query)):
+            check_complete(warnings, query.unavailable)
             stacked.missing = (*stacked.missing, *warnings)
             stacked.partial = True
         stacked.elapsed_ms = milliseconds_since(started)

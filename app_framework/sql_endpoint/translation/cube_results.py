@@ -23,6 +23,7 @@ from app_framework.olap.execution.arrow import arrow_type, to_table
 from app_framework.olap.execution.drillthrough import COLUMNS_MAX, SHARED_KINDS, name_share
 from app_framework.olap.freshness import catch_up, read_state
 from app_framework.olap.planner.cells import indented
+from app_framework.olap.query import Unavailable
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
 from app_framework.sql_endpoint.errors import (
     DIVISION_BY_ZERO,
@@ -53,6 +54,8 @@ T = TypeVar("T")
 SEVERAL_ROWS = "21000"
 COLUMNS = "columns of the cube"
 """A table without rows that has the columns of a cube, to find the types of expressions."""
+
+_READ_ANYWAY = 'To read it anyway, run SET partial_answers = on, or send "partial": true to /sql.'
 
 
 @contextmanager
@@ -126,7 +129,7 @@ class CubeResults:
         self.missing: list[ResultWarning] = []  # its warnings
         self.hints: dict[str, None] = {}  # those of its queries
         self.null_measures: set[str] = set()  # the measures that its single rows show as null
-        self._allows_partial = settings.get("partial_answers") == "on"
+        self._unavailable: Unavailable = "partial" if settings.get("partial_answers") == "on" else "fail"
 
     @property
     def constants(self) -> Constants:
@@ -283,6 +286,7 @@ class CubeResults:
         query = CubeQuery(
             measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=builder.where,
             define=builder.define, limit=limit, order=order, time_zone=self._choose_zone(builder),
+            unavailable=self._unavailable,
         )  # fmt: skip
         name = builder.cube.table.name
         audited = self._access.check_query(name, query)
@@ -291,6 +295,8 @@ class CubeResults:
             cells = await self._manager.query_arrow(name, query)
         except QueryError as error:
             raise _translate_cast_error(str(error)) or error from None
+        except IncompleteAnswerError as error:
+            raise IncompleteAnswerError(error.missing, _READ_ANYWAY) from None
         self._accept_warnings(cells.missing)
         self.hints |= dict.fromkeys(cells.hints)
         table = to_table(cells)
@@ -330,12 +336,14 @@ class CubeResults:
             drillthrough = Drillthrough(
                 columns=[*(cube.levels[name] for name in levels), *map(name_share, shared)], where=builder.where,
                 limit=None if builder.left or not read.first else read.first.count,
-                time_zone=self._choose_zone(builder),
+                time_zone=self._choose_zone(builder), unavailable=self._unavailable,
             )  # fmt: skip
             audited = self._access.check_drillthrough(cube.table.name, drillthrough)
             try:
                 rows = await self._manager.drillthrough(cube.table.name, drillthrough)
                 break
+            except IncompleteAnswerError as error:
+                raise IncompleteAnswerError(error.missing, _READ_ANYWAY) from None
             except QueryError as error:  # a measure may read a hidden column, or a data cube may lack it
                 if not shared:
                     raise
@@ -363,9 +371,8 @@ class CubeResults:
 
     def _accept_warnings(self, missing: Sequence[ResultWarning]) -> None:
         """Keep the warnings of a result. Tools hide warnings, so serious ones need the client's consent."""
-        if not self._allows_partial and any(map(needs_consent, missing)):
-            action = 'To read it anyway, run SET partial_answers = on, or send "partial": true to /sql.'
-            raise IncompleteAnswerError(missing, action)
+        if self._unavailable == "fail" and any(map(needs_consent, missing)):
+            raise IncompleteAnswerError(missing, _READ_ANYWAY)
         self.missing += [warning for warning in missing if warning not in self.missing]
 
     def _passing(self, table: pa.Table, conditions: Sequence[Node]) -> pa.Table:

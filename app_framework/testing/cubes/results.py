@@ -538,18 +538,35 @@ class Asking(ABC):
         limit: int | None = None,
         branch: str = MASTER,
         order: str | Mapping[str, object] | Sequence[str | Order | Mapping[str, object]] = (),
+        unavailable: Unavailable = "fail",
     ) -> RowsResult:
         """Return the rows that a cell counts."""
         request = Drillthrough(
-            coordinates or {}, names(columns), where or {}, limit, branch, order=_expand_order(order)
+            coordinates or {},
+            names(columns),
+            where or {},
+            limit,
+            branch,
+            order=_expand_order(order),
+            unavailable=unavailable,
         )
         return self._drill_through(request)
 
     def members(
-        self, level: str, *, prefix: str | None = None, limit: int = 100, branch: str = MASTER
+        self,
+        level: str,
+        *,
+        prefix: str | None = None,
+        limit: int = 100,
+        branch: str = MASTER,
+        unavailable: Unavailable = "fail",
     ) -> tuple[object, ...]:
         """Return the members of a level in their order."""
-        return self._wait(self._manager.members(self.cube.name, level, prefix=prefix, limit=limit, branch=branch))
+        return self._wait(
+            self._manager.members(
+                self.cube.name, level, prefix=prefix, limit=limit, branch=branch, unavailable=unavailable
+            )
+        )
 
     def discovery(self) -> dict[str, object]:
         """Return the description of dimensions, hierarchies, levels and measures."""

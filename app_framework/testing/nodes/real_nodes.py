@@ -17,7 +17,7 @@ from app_framework.database.versions.version import Branch
 from app_framework.distribution.discovery.description import DataNode as KnownDataCube
 from app_framework.distribution.serving.masks import MaskReport
 from app_framework.olap.execution.drillthrough import Drillthrough
-from app_framework.olap.query import CubeQuery
+from app_framework.olap.query import CubeQuery, Unavailable
 from app_framework.testing.cubes.results import CubeResult, RowsResult
 from app_framework.testing.cubes.rows import Rows, row_list
 from app_framework.testing.nodes.cube_nodes import CLUSTER, CubeNodes
@@ -203,10 +203,17 @@ class RealNode:
         return RowsResult(names, rows, response["count"], response["versions"], missing)
 
     def members(
-        self, level: str, *, prefix: str | None = None, limit: int = 100, branch: str = MASTER
+        self,
+        level: str,
+        *,
+        prefix: str | None = None,
+        limit: int = 100,
+        branch: str = MASTER,
+        unavailable: Unavailable = "fail",
     ) -> tuple[object, ...]:
         """Return the members of a level in their order."""
         wanted = {"level": level, "limit": limit, "branch": branch, **({} if prefix is None else {"prefix": prefix})}
+        wanted["unavailable"] = unavailable
         return tuple(self.process.call("GET", f"{self._path}/members?{urlencode(wanted)}")["members"])
 
     def discovery(self) -> dict[str, object]:

@@ -22,7 +22,7 @@ SOURCES = {"documents": {"documents": "Shop/Orders"}, "entries": {"table": "orde
 TOTAL = {"measures": ["total"]}
 WORLD = {
     "data-cubes": {"orders": {"application": "shop"}},
-    "query-cubes": {"world": {"applications": {"shop": {"distributing-levels": ["city"]}}, "on-incomplete": "refuse"}},
+    "query-cubes": {"world": {"applications": {"shop": {"distributing-levels": ["city"]}}}},
 }
 
 
@@ -232,7 +232,7 @@ def test_a_source_is_behind_once_a_reading_takes_longer_than_usual(distribution,
         return await in_thread(*arguments)
 
     def list_reasons():
-        answers = [ask(node, cube, unavailable="partial") for cube in ("orders", "world")]
+        answers = [ask(node, cube) for cube in ("orders", "world")]
         return [mark["reason"] for each in answers for mark in each.get("missing", ())]
 
     monkeypatch.setattr(sql_feed, "in_thread", read_slowly)

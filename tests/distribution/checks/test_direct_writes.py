@@ -18,13 +18,13 @@ def total(world, **where):
 @pytest.fixture
 def replicas(distribution):
     nodes = [open_shop(distribution, name, sale(1, "north"), sale(2, "south", 10)) for name in "ab"]
-    return *nodes, distribution.query_node("world", REGIONS, data_overlap=True)
+    return *nodes, distribution.query_node("world", REGIONS, data_overlap=True, on_incomplete="mark")
 
 
 @pytest.fixture
 def divided(distribution):
     a, b = open_shop(distribution, "a", sale(1, "north")), open_shop(distribution, "b", sale(2, "south", 10))
-    return a, b, distribution.query_node("world", REGIONS)
+    return a, b, distribution.query_node("world", REGIONS, on_incomplete="mark")
 
 
 def test_only_the_members_that_differ_are_marked_until_they_agree(distribution, replicas):
@@ -67,7 +67,7 @@ def test_a_write_on_its_way_is_no_difference(distribution, replicas):
 def test_a_member_counts_on_its_old_node_while_it_is_copied(distribution):
     open_shop(distribution, "a", sale(1, None), sale(2, None, 10), sale(3, "south", 100))
     b = open_shop(distribution, "b", sale(4, "west", 0) | {"new_column": 1}, priority=1)
-    world = distribution.query_node("world", REGIONS, data_overlap=True)
+    world = distribution.query_node("world", REGIONS, data_overlap=True, on_incomplete="mark")
     b.add("sales", [sale(1, None)])
     assert total(world) == (111, "differs")
     b.add("sales", [sale(2, None, 10)])
@@ -178,7 +178,7 @@ def test_one_key_that_is_written_to_two_nodes_at_once_is_marked(distribution, di
 def test_no_other_node_is_asked_if_the_key_determines_the_member(distribution):
     for name in "ab":
         open_shop(distribution, name, sale(1, name), keys=MODEL["keys"] | {"sales": ["id", "region"]})
-    world = distribution.query_node("world", REGIONS)
+    world = distribution.query_node("world", REGIONS, on_incomplete="mark")
     distribution.hold("b")
     writing = world._node.living.begin(world.cube.insert("sales", [sale(1, "a", 5)]))
     distribution.run_ready()

@@ -93,8 +93,9 @@ class History:
             for row in (each for each in self.rows.values() if each["region"] in regions):
                 right[row["region"]] += row["amount"]
             if answer.get("status") == 503:
-                outcomes.add("refused")
+                outcomes |= {each.get("reason", "refused") for each in answer.get("missing", ())} or {"refused"}
             elif answer["partial"]:
+                assert all(each["reason"] == "behind" or each.get("moving") for each in answer["missing"]), answer
                 outcomes |= {each["reason"] for each in answer["missing"]}
             else:
                 assert dict(answer["rows"]) == right, (node.name, regions)

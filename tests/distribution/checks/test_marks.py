@@ -1,5 +1,7 @@
 """A result of a query cube is exact, is refused or has a warning."""
 
+from functools import partial
+
 import pytest
 
 from app_framework.distribution import DistributionLimits
@@ -7,11 +9,13 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.shop import REGIONS, open_shop, query_as, rate, sale
 
+MARK = {"on_incomplete": "mark"}
+
 
 @pytest.fixture
 def shop(distribution):
     a = open_shop(distribution, "a", sale(1, "north", 1), sale(2, "north", 2, "CHF"))
-    return a, open_shop(distribution, "b", sale(3, "south", 10)), distribution.query_node("world", REGIONS)
+    return a, open_shop(distribution, "b", sale(3, "south", 10)), distribution.query_node("world", REGIONS, **MARK)
 
 
 def reasons(answer):
@@ -32,9 +36,21 @@ def test_a_misplaced_row_adds_a_warning_only_to_the_results_that_need_it(distrib
     )
 
 
+@pytest.mark.promise
+def test_a_result_that_lacks_rows_is_refused_unless_it_is_requested(distribution):
+    a, _ = open_shop(distribution, "a", sale(1, "north", 1)), open_shop(distribution, "b", sale(3, "south", 10))
+    world = distribution.query_node("world", REGIONS)
+    a.add("sales", [sale(4, "south", 100)])
+    for read in (partial(world.query, ["amount"]), world.drillthrough, partial(world.members, "day")):
+        with pytest.raises(ServiceUnavailableError, match=r'misplaced rows for region south.*"unavailable": "partial"'):
+            read()
+        assert reasons(read(unavailable="partial")) == {("a", "misplaced")}
+    assert world.query(["amount"], where={"region": "north"}).value == 1
+
+
 @pytest.mark.slow
-def test_a_query_cube_can_refuse_instead_of_marking(distribution, shop):
-    strict = distribution.query_node("strict", REGIONS, on_incomplete="refuse")
+def test_the_rows_of_a_refused_node_are_not_left_out_by_default(distribution, shop):
+    strict = distribution.query_node("strict", REGIONS)
     open_shop(distribution, "c", sale(4, "west"), measures={"amount": {"max": "amount"}}, check=False)
     with pytest.raises(ServiceUnavailableError, match="node c is refused, so its rows for region west are not counted"):
         strict.query(["amount"])
@@ -92,7 +108,7 @@ def test_shops_with_their_own_orders_keep_their_results(order, local, limit, is_
         for name, number in (("a", 1), ("b", order)):
             rows = {"lines": [{"region": name, "order_id": number}], "orders": [{"id": number, "buyer": name * 2}]}
             helper.data_node(name, rows, dimensions={"Who": {"levels": {"who": "orders.buyer"}}}, **model)
-        world = helper.query_node("world", REGIONS)
+        world = helper.query_node("world", REGIONS, **MARK)
         answer = world.query(["count"], ["who"])
         assert (answer.table, answer.partial) == ({"aa": 1, "bb": 1}, is_marked)
         assert world.discovery().get("unchecked_tables") == (None if limit else ["orders"])
@@ -101,7 +117,7 @@ def test_shops_with_their_own_orders_keep_their_results(order, local, limit, is_
 @pytest.mark.slow
 def test_a_commit_with_too_many_members_is_not_hidden():
     with DistributionTestHelper(limits=DistributionLimits(members_max=2)) as helper:
-        a, world = open_shop(helper, "a", sale(1, "north")), helper.query_node("world", REGIONS)
+        a, world = open_shop(helper, "a", sale(1, "north")), helper.query_node("world", REGIONS, **MARK)
         a.add("sales", [sale(2, "north", day=4), sale(3, "north", day=5)], wait=False)
         helper.advance(1)
         assert reasons(world.query(["amount"])) == {("a", "refused")}
@@ -138,7 +154,7 @@ def test_the_tables_of_a_node_that_is_refused_since_its_restart_are_compared(dis
     a.add("rates", rate(3, since=2))
     distribution.kill("a")
     distribution.restart("a", check=False)
-    late = distribution.query_node("late", REGIONS, cube="world", check=False)
+    late = distribution.query_node("late", REGIONS, cube="world", check=False, **MARK)
     for each in (world, late):
         assert each.nodes["a"].state == "refused"
         assert ("a", "differs") in reasons(each.query(["euros"], where={"region": "west"}))

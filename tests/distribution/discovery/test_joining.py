@@ -48,7 +48,7 @@ def test_a_member_that_is_held_already_keeps_a_data_cube_out(
     assert len(told) == 1
     assert "'c/sales'" in told[0]
     assert "'a/sales'" in told[0]
-    assert world.query(["revenue.sum"]).value == 15
+    assert world.query(["revenue.sum"], unavailable="partial").value == 15
     assert (world.nodes["c"].state, world.nodes["c"].required) == ("refused", False)
     assert c.refusal == told[0]
 
@@ -75,16 +75,16 @@ def test_a_commit_that_does_not_fit_hides_only_its_misplaced_rows(
     """Later commits count, and results that need the rows say so."""
     b.add("sales", [{"region": "Oslo", "revenue": 1000}], wait=False)
     distribution.run_ready()
-    assert world.query(["revenue.sum"]).versions == {"a": a.version, "b": b.version}
-    assert world.query(["revenue.sum"]).value == 15
+    answer = world.query(["revenue.sum"], unavailable="partial")
+    assert (answer.versions, answer.value) == ({"a": a.version, "b": b.version}, 15)
     assert "Oslo" in str(b.refusal)
     for number in range(b.database.limits.versions_kept):
         b.add("sales", [{"region": "Bari", "revenue": number}], wait=False)
     distribution.settle()
-    answer = world.query(["revenue.sum"])
+    answer = world.query(["revenue.sum"], unavailable="partial")
     assert answer.value == 15 + sum(range(b.database.limits.versions_kept))
     assert answer.missing == ({"node": "b", "members": {"region": ["Oslo"]}, "reason": "misplaced"},)
-    assert world.query(["revenue.sum"], where={"region": "Oslo"}).value == 3
+    assert world.query(["revenue.sum"], where={"region": "Oslo"}, unavailable="partial").value == 3
     b.delete("sales", {"region": "Oslo"})
     assert world.query(["revenue.sum"]).value == 15 + sum(range(b.database.limits.versions_kept))
 
@@ -171,7 +171,7 @@ def test_an_application_without_distributing_level_has_one_data_cube(distributio
     world = distribution.query_node("world", {"app": []})
     second = distribution.data_node("b", {"sales": BARI}, check=False)
     assert "no distributing level" in str(second.refusal)
-    assert world.query(["revenue.sum"]).value == 8
+    assert world.query(["revenue.sum"], unavailable="partial").value == 8
 
 
 @pytest.mark.slow
@@ -239,7 +239,7 @@ def test_more_members_than_are_taken_are_refused_with_what_to_do(
         distribution.advance(1)
         assert "concealed-hierarchies" in a.distributed.error
         assert "concealed-hierarchies" in str(world.nodes["a"].refused)
-        assert world.query(["count"]).value == 3
+        assert world.query(["count"], unavailable="partial").value == 3
         distribution.advance(5)
         assert sum("cannot be read" in each.getMessage() for each in caplog.records) == 1
         a.delete("sales", {"region": "w"}, wait=False)

@@ -132,25 +132,35 @@ def test_a_write_needs_the_rights_of_the_table_on_both_nodes(nodes: Nodes, user:
     assert (inserted.status_code, deleted.status_code) == (status, status), inserted.text
 
 
-def test_every_reader_is_warned_of_a_misplaced_row(nodes: Nodes, eve: httpx.Client, client: Client) -> None:
+def test_every_reader_must_ask_for_a_result_that_lacks_rows(nodes: Nodes, eve: httpx.Client, client: Client) -> None:
     with as_user(nodes["a"], "eve") as direct:
         query = {**AMOUNT, "min-version": direct.post("/database/tables/sales/rows", json=SALE).json()["versions"]}
     marks = [{"node": "a", "members": {"region": ["b"]}, "reason": "misplaced"}]
-    assert eve.post(QUERY, json=query).json()["missing"] == marks
-    assert eve.post("/cubes/query", json=[{"cube": "world", **AMOUNT}] * 2).json()[1]["missing"] == marks
-    assert "misplaced" in json.dumps(dict(eve.post(QUERY, json=AMOUNT, headers={"Accept": "text/csv"}).headers))
+    refusal = eve.post(QUERY, json=query)
+    assert (refusal.status_code, refusal.json()["missing"]) == (503, marks)
+    anyway = {"unavailable": "partial"}
+    for status, more in [(503, {}), (200, anyway)]:
+        rows = eve.post("/cubes/world/drillthrough", json=more)
+        members = eve.get("/cubes/world/members", params={"level": "currency", **more})
+        assert [(each.status_code, each.json()["missing"]) for each in (rows, members)] == [(status, marks)] * 2
+        batch = eve.post("/cubes/query", json=[{"cube": "world", **AMOUNT, **more}] * 2).json()
+        assert (batch[1]["missing"], "rows" in batch[1]) == (marks, status == 200)
+    partial = AMOUNT | anyway
+    assert "misplaced" in json.dumps(dict(eve.post(QUERY, json=partial, headers={"Accept": "text/csv"}).headers))
     excel = {"Accept": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"}
-    with ZipFile(BytesIO(eve.post(QUERY, json=AMOUNT, headers=excel).content)) as workbook:
+    with ZipFile(BytesIO(eve.post(QUERY, json=partial, headers=excel).content)) as workbook:
         assert any(b"misplaced" in workbook.read(name) for name in workbook.namelist())
     assert "misplaced" in eve.get("/actuator/health").text
-    assert "misplaced" in str(client.cubes["world"].query("amount"))
+    assert "misplaced" in str(client.cubes["world"].query("amount", **anyway))
     call = {"name": "query_cube", "arguments": {"cube": "world", **AMOUNT}}
-    assert (
-        "misplaced" in eve.post("/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call}).text
-    )
-    with pytest.warns(UserWarning, match="misplaced"):
-        client.cubes["world"].query_arrow("amount")
+    called = eve.post("/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call})
+    assert (called.json()["result"]["isError"], "misplaced" in called.text) == (True, True)
     with pytest.raises(ProblemError, match="misplaced"):
+        client.cubes["world"].query_arrow("amount")
+    with pytest.warns(UserWarning, match="misplaced"):
+        client.cubes["world"].members("currency", **anyway)
+    assert "misplaced" in str(client.sql("SELECT region FROM world LIMIT 1", partial=True))
+    with pytest.raises(ProblemError, match=r"misplaced.*SET partial_answers"):
         client.sql("SELECT sum(amount) FROM world")
     assert "misplaced" in str(client.sql("SELECT sum(amount) FROM world", partial=True))
     with as_user(nodes["q"], "ana") as ana:
@@ -162,12 +172,15 @@ def test_followers_and_caches_get_a_warning_although_the_numbers_stay(
     nodes: Nodes, eve: httpx.Client, client: Client
 ) -> None:
     tag = eve.get(QUERY, params=AMOUNT).headers.get("etag", "")
-    with client.cubes["world"].follow("amount") as following, as_user(nodes["a"], "eve") as direct:
+    with (
+        client.cubes["world"].follow("amount", unavailable="partial") as following,
+        as_user(nodes["a"], "eve") as direct,
+    ):
         answers = iter(following)
         assert not next(answers).partial
         direct.post("/database/tables/sales/rows", json=SALE).raise_for_status()
         assert next(answers).partial
-    assert eve.get(QUERY, params=AMOUNT, headers={"If-None-Match": tag}).json()["partial"]
+    assert eve.get(QUERY, params=AMOUNT, headers={"If-None-Match": tag}).status_code == 503
 
 
 def test_the_nodes_share_a_scan_among_the_queries_of_a_batch(eve: httpx.Client) -> None:

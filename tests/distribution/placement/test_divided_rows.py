@@ -61,14 +61,15 @@ def test_parts_with_other_sources_or_references_are_not_combined(distribution, s
 
 
 @slow
-def test_a_large_joined_file_that_differs_is_marked(distribution, shop, tmp_path):
+def test_a_large_joined_file_that_differs_is_refused(distribution, shop, tmp_path):
     other = write_orders(tmp_path / "other.csv", [(n, "east", *rest) for n, _, *rest in ORDERS])
     shop["database"]["tables"]["customers"] = shop["database"]["tables"]["orders"]
     shop["database"]["references"] = ["orders.customer -> customers.id"]
     shop["schemas"]["Shop"]["cubes"]["sales"]["dimensions"]["Region"] = ["customers.region"]
     shop["distribution"]["limits"] = {"compared-rows": 10}
     a, *_ = start(distribution, shop, {"database.tables.customers.source.csv": other})
-    assert ask(a, levels=["region"])["missing"][0]["reason"] == "differs"
+    refusal = ask(a, levels=["region"])
+    assert (refusal["status"], refusal["missing"][0]["reason"]) == (503, "differs")
 
 
 @slow

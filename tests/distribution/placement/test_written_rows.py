@@ -42,9 +42,12 @@ def post(node, path, body):
 
 
 def read(node, cube="sales", **query):
-    """Return the rows of a result, the reason of its warning, or the code of its refusal."""
+    """Return the rows of a result, or the reason of its refusal, or else the code of that."""
     answer = ask(node, cube, **query)
-    return answer.get("code") or (answer["missing"][0]["reason"] if answer["partial"] else answer["rows"])
+    if "code" in answer:
+        return answer.get("missing", [{}])[0].get("reason", answer["code"])
+    assert not answer["partial"], answer
+    return answer["rows"]
 
 
 def read_goal(node, cube="plan", **query):
@@ -89,7 +92,15 @@ def test_writes_to_a_branch_reach_all_nodes_and_the_rows_of_a_feed_are_marked(di
     distribution.until(lambda: read_goal(b) == "differs", "30s")
     distribution.advance("1s")
     assert {*map(read_goal, nodes), *(read(each, levels=["budget"]) for each in nodes)} == {"differs"}
-    assert (rows(a), post(a, "/cubes/plan/drillthrough", {})["partial"]) == (TOTAL, True)
+    assert (rows(a), post(a, "/cubes/plan/drillthrough", {"unavailable": "partial"})["partial"]) == (TOTAL, True)
+    assert ask(a, "plan", measures=["goal"], unavailable="partial")["partial"]
+    arrow = {"Accept": "application/vnd.apache.arrow.stream"}
+    refusals = [
+        a.client.post("/cubes/plan/drillthrough", json={}),
+        a.client.get("/cubes/plan/members?level=region"),
+        a.client.post("/cubes/plan/query", json={"measures": ["goal"]}, headers=arrow),
+    ]
+    assert [refusal.status_code for refusal in refusals] == [503] * 3
     assert "Table 'budgets' differs between nodes" in summarize(a)
 
     distribution.kill(c)

@@ -307,7 +307,7 @@ def test_a_branch_from_the_middle_of_a_move_is_marked_if_the_copy_lacks_rows(
         add(distribution, a, Rome=16)
     b.mask("region", ["Rome"])
     assert total(world) == 31
-    answer = world.query(["revenue.sum"], branch="plan")
+    answer = world.query(["revenue.sum"], branch="plan", unavailable="fail" if is_complete else "partial")
     mark = {"node": "b", "members": {"region": ["Rome"]}, "reason": "misplaced"}
     assert (answer.value, [*answer.missing]) == ((31, []) if is_complete else (15, [mark]))
     assert not world.query(["revenue.sum"], branch="plan", where={"region": "Bari"}).partial

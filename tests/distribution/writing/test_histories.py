@@ -25,7 +25,10 @@ class History:
         self.regions = [*names, "x", "y"]
         rows = {name: [self.draw_sale(name) for _ in range(3)] for name in names}
         self.nodes = [open_shop(helper, name, *own) for name, own in rows.items()]
-        self.worlds = [helper.query_node(name, REGIONS, cube="world") for name in ("a", "office")]
+        self.worlds = [
+            helper.query_node(name, REGIONS, cube="world", on_incomplete=on_incomplete)
+            for name, on_incomplete in [("a", "refuse"), ("office", "mark")]
+        ]
         self.one = CubeTester.of({"sales": [row for own in rows.values() for row in own], "rates": RATES}, **MODEL)
         self.careless = {"master": set()}  # by branch, what excuses warnings and refusals
         self.seen = Counter()

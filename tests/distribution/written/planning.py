@@ -77,8 +77,12 @@ def write(http, body, table="plans", key="", **options):
 
 
 def read_total(http, table="plans", measure="total", **query):
-    """Return the total, together with the reason of its warning if it has one."""
+    """Return the total, together with the reason of its warning if it has one, or is refused for one."""
     answer = http.post(f"/cubes/{table}/query", json={"measures": [measure], **query}).json()
+    if any("reason" in each for each in answer.get("missing", ())) and "rows" not in answer:
+        answer = http.post(
+            f"/cubes/{table}/query", json={"measures": [measure], **query, "unavailable": "partial"}
+        ).json()
     assert "rows" in answer, answer
     total = answer["rows"][0][0] if answer["rows"] else None
     return (total, answer["missing"][0]["reason"]) if answer["partial"] else total

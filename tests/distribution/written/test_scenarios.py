@@ -102,7 +102,7 @@ def test_a_following_scenario_is_approved_beside_a_table_that_no_log_could_freez
     assert [read_total(node.client, branch="offer") for node in nodes] == [4300] * 3
 
 
-def test_a_node_without_a_scenario_that_is_not_logged_forwards_or_marks(start, distribution):
+def test_a_node_without_a_scenario_that_is_not_logged_forwards_or_refuses(start, distribution):
     a, b, c = start(has_file=False)
     write(a.client, [{"id": 1, "amount": 1}])
     assert (create(a, "close"), create(a, "offer", follow=True)) == (False, True)

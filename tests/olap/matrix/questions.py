@@ -70,12 +70,14 @@ FIELDS = {
         "order": lambda draw: draw_order(draw, [*draw.sample(["paid", *COLUMNS], 2), "id"]),
         "offset": lambda draw: draw.randint(1, 2),
         "define": lambda draw: INITIAL,
+        "unavailable": lambda draw: "partial",
     },
     "members": {name: SHARED[name] for name in ("branch", "version", "min-version")}
     | {
         "level": lambda draw: draw.choice([*draw.choice(AXES), "item"]),
         "prefix": lambda draw: draw.choice("dfg"),
         "limit": lambda draw: draw.randint(1, 3),
+        "unavailable": lambda draw: "partial",
     },
     "change": {name: SHARED[name] for name in ("where", "any", "branch", "version", "time-zone")}
     | {

@@ -32,7 +32,7 @@ const positions = new Map(); // of members, by the name of their level; the cube
 const asked = new Map();
 
 const learn = async (cube, level) => {
-  const answer = await request(`/cubes/${encodeURIComponent(cube)}/members?${new URLSearchParams({ level, limit: MEMBERS_MAX })}`).catch(() => null);
+  const answer = await request(`/cubes/${encodeURIComponent(cube)}/members?${new URLSearchParams({ level, limit: MEMBERS_MAX, unavailable: "partial" })}`).catch(() => null);
   const { members = [] } = answer?.ok ? await answer.json() : {};
   const known = positions.get(level);
   for (const member of members) if (member !== null && !known.has(String(member))) known.set(String(member), known.size);

@@ -35,6 +35,7 @@ interface Scope<C extends CubeFields, D extends string> {
   "min-version"?: Record<string, number>;
   "time-zone"?: string;
   timeout?: number | string;
+  unavailable?: "fail" | "partial";
 }
 
 export interface Query<C extends CubeFields, M extends string = Measure<C>, L extends string = Level<C>, D extends string = never> extends Scope<C, D> {
@@ -45,7 +46,6 @@ export interface Query<C extends CubeFields, M extends string = Measure<C>, L ex
   totals?: "none" | "grand" | "all";
   top?: { count: number; per: readonly NoInfer<L>[] };
   "all-members"?: readonly NoInfer<L>[];
-  unavailable?: "fail" | "partial";
 }
 
 export interface RowsRequest<C extends CubeFields, D extends string = never> extends Scope<C, D> {

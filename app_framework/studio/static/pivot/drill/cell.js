@@ -42,7 +42,7 @@ export class Cell {
 
   // Returns the part of a request that names this cell and its data. `define` has the measures that the request needs.
   request({ values = [], define } = {}) {
-    return moveIntoBranch({ ...scopeOf({ ...this.layout, values, having: {} }, this.cube, { define }), coordinates: this.members, version: this.versions });
+    return moveIntoBranch({ ...scopeOf({ ...this.layout, values, having: {} }, this.cube, { define }), coordinates: this.members, version: this.versions, ...(this.layout.partial ? { unavailable: "partial" } : {}) });
   }
 }
 

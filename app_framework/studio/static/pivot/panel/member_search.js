@@ -37,7 +37,7 @@ export class MemberSearch {
     const text = `lower(CAST(${field.definition?.expression ?? quoted(field.name)} AS VARCHAR))`;
     const layout = condition ? { ...this.layout, where: { ...this.layout.where, "is searched": true } } : this.layout;
     const scope = scopeOf(layout, cube, { define: { ...constant, ...(condition && { "is searched": { expression: condition(text) } }) } });
-    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: layout.rows, ...scope, ...(limit ? { limit } : {}) })).json();
+    const { rows } = await (await post(cube, "query", { measures: [measure.name], levels: layout.rows, ...scope, ...(layout.partial ? { unavailable: "partial" } : {}), ...(limit ? { limit } : {}) })).json();
     return [...new Set(rows.map(([member]) => member))];
   }
 

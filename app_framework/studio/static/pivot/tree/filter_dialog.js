@@ -71,7 +71,7 @@ export const editTreeFilter = async (cube, layout, name, done) => {
     const { [name]: _, ...others } = layout.where;
     const where = prefix ? { ...others, [name]: { prefix } } : others;
     const measure = cube.measures.find(({ kind }) => kind === "count") ?? cube.measures[0];
-    const query = { measures: [measure.name], levels: field.levels, "all-members": field.levels, ...scopeOf({ ...layout, rows: field.levels, columns: [], values: [], having: {}, where }, cube), limit: PATHS_MAX + 1 };
+    const query = { measures: [measure.name], levels: field.levels, "all-members": field.levels, ...scopeOf({ ...layout, rows: field.levels, columns: [], values: [], having: {}, where }, cube), ...(layout.partial ? { unavailable: "partial" } : {}), limit: PATHS_MAX + 1 };
     try {
       const { rows } = await (await post(cube, "query", query, { signal: asked.signal })).json();
       addPaths(nodes, rows.slice(0, PATHS_MAX), field.levels.length);
