@@ -65,7 +65,7 @@ class InferredCube:
     @property
     def definition(self) -> CubeDefinition:
         """The declaration of the cube."""
-        return replace(read_cube(self.name, self._base or self.name, self.document), _is_inferred=True)
+        return read_cube(self.name, self._base or self.name, self.document)
 
     @property
     def document(self) -> dict[str, Any]:

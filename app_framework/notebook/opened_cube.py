@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from typing_extensions import override
 
-from app_framework.client import Answer, Cube
+from app_framework.client import Cube
 from app_framework.client.query_document import Names, Where, json_value, names
 from app_framework.errors import UserError
 from app_framework.inference.saved_application import ApplicationExistsError
@@ -23,8 +23,6 @@ from app_framework.notebook.frames import convert_rows
 from app_framework.notebook.inputs import Inputs
 from app_framework.notebook.node import NotebookNode
 from app_framework.notebook.pivot import CELLS_MAX, Pivot, tabulate, write_layout
-from app_framework.notebook.repeated_sums import describe_repeated_sums
-from app_framework.olap import CubeQuery
 from app_framework.olap.http.section import cube_url
 
 _open: dict[NotebookNode, weakref.ref[OpenedCube]] = {}
@@ -69,20 +67,8 @@ class OpenedCube(Cube):
                 raise UserError(f'{name}={field!r} is not a definition. Write a formula, such as {name}="sum(amount)".')
         bodies = {name: {"formula": body} if isinstance(body, str) else body for name, body in fields.items()}
         self._node.run(self._node.model.define(json_value(bodies), self._node.manager))
-        for text in describe_repeated_sums(self._node.cube.model, json_value(bodies)):
-            warnings.warn(text, stacklevel=2)
 
-    if not TYPE_CHECKING:  # these keep the signatures of the client
-
-        @wraps(Cube.query)
-        def query(self, *arguments: Any, **named: Any) -> Answer:
-            """Run a query, and warn of repeated sums among its definitions."""
-            answer = super().query(*arguments, **named)
-            if named.get("define"):
-                query = CubeQuery([*named["define"]], define=json_value(named["define"]))
-                for text in describe_repeated_sums(self._node.cube._model_for(query)[0], query.definitions):
-                    warnings.warn(text, stacklevel=2)
-            return answer
+    if not TYPE_CHECKING:  # this keeps the signature of the client
 
         @wraps(Cube.insert)
         def insert(self, table: str, rows: Any, **named: Any) -> Any:

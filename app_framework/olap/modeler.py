@@ -324,7 +324,7 @@ def build_cubes(
                 outside=outside_rows,
                 rewrites=rewrites,
             )
-            log_warnings(model, (other for other, _ in models))
+            log_warnings(model)
         cubes.append(cube)
     return cubes
 

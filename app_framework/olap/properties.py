@@ -147,6 +147,7 @@ _CUBE = {
         _build_object_schema(descriptions.CUBE, {
             **_OF_ROWS, "time-zone": _TEXT, "facts": {"enum": ["rows", "flat"]}, "parts": _build_mapping_schema(_PART),
             "replication": {"enum": ["on-slicer", "always", "never"]},
+            "shared-measures": {"type": "array", "items": _TEXT},
         }),
     ]
 }  # fmt: skip

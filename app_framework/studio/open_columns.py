@@ -65,6 +65,7 @@ def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
                 "has_own_order": column in ordered,
                 "level": levels.get(column),
                 "per": per,
+                **({"each": model.joins.base.name} if column[0] and not per else {}),
                 "measures": {aggregations[name]: name for name in reversed(fields) if name in aggregations},
             }
 

@@ -327,12 +327,16 @@ def test_it_judges_rules_as_the_start_does(stored, configure, check, installed, 
 
 @pytest.mark.parametrize(
     ("where", "code", "expected"),
-    [({"zip": "1"}, 0, "add `each: plan`"), ({"amount": 1}, 1, "part 'goals' inherits this rule")],
+    [({"zip": "1"}, 1, "add `each: plan`"), ({"amount": 1}, 1, "part 'goals' inherits this rule")],
 )
 def test_it_judges_parts_as_the_start_does(stored, configure, check, installed, runner, caplog, where, code, expected):
     installed("server")
     parts = {
-        "sold": {"base": "sales", "dimensions": {"A": ["plan.amount"]}, "measures": {"n": {"sum": "plan.id"}}},
+        "sold": {
+            "base": "sales",
+            "dimensions": {"A": ["plan.amount"]},
+            "measures": {"n": {"sum" if "zip" in where else "max": "plan.id"}},
+        },
         "goals": {"base": "plan", "measures": {"goal": {"count": "*"}}},
     }
     dimensions = {"Zip": ["plan.zip"]}

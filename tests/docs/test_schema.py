@@ -55,6 +55,7 @@ def test_every_configuration_of_the_manual_is_accepted(schema: dict[str, Any]) -
     ("text", "is_valid"),
     [
         ("server.port: 80", True),
+        ("schemas: {S: {cubes: {c: {parts: {a: {base: t}}, shared-measures: [n]}}}}", True),
         ("server.prot: 80", False),
         ("server.port: many", False),
         ("server: {maxBodySize: 1MB}", True),

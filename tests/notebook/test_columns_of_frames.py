@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 from collections.abc import Iterator
 from datetime import date, timedelta
 from decimal import Decimal
@@ -135,20 +134,15 @@ def test_hiding_a_field_still_closes_its_column(cube: OpenedCube) -> None:
         assert answer.to_pandas().most[0] == SALES[column].max()
 
 
-def test_a_sum_behind_a_reference_warns_with_a_hint_that_works(cube: OpenedCube) -> None:
+def test_a_sum_behind_a_reference_is_refused_with_spellings_that_work(cube: OpenedCube) -> None:
     cube.define(weighted="sum(sales * shops.budget)")
-    with pytest.warns(UserWarning, match="row of shops.*`per`"):
-        cube.query("used", define={"used": {"formula": "sales / sum(budget)"}})
-    with pytest.warns(UserWarning, match="row of shops.*`per`") as caught:
+    with pytest.raises(UserError, match="each shops"):
         cube.define(planned="sum(shops.budget)")
-    cube.define(**ast.literal_eval(str(caught[0].message).partition("**")[2][:-1]))
-    assert [*cube.query("total")] == [(3000,)]
+    cube.define(planned="sum(shops.budget each shops)")
+    assert [*cube.query("planned")] == [(3000,)]
 
 
 def test_per_in_a_formula_counts_each_joined_row_once(cube: OpenedCube) -> None:
-    for kind in ("avg", "count", "median", "stddev"):
-        with pytest.warns(UserWarning, match=rf"{kind}\(shops.budget\) counts a row of shops"):
-            cube.query("x", define={"x": {"formula": f"{kind}(shops.budget)"}})
     cube.define(once="sum(max(shops.budget) per shops.shop)")
     define = {"x": {"formula": '1 + AVG(max(budget) PER "shops.shop") + count(distinct budget)'}}
     assert [*cube.query(["once", "x"], define=define)] == [(3000, 1503)]

@@ -70,7 +70,7 @@ schemas:
           rate: {lookup: rates.rate, by: {region: region}}
   Staff:
     base: salaries
-    cubes: {layoffs: {dimensions: {Person: [name]}, measures: {salary: {sum: salary}, bonus: {sum: extras.amount}}}}
+    cubes: {layoffs: {dimensions: {Person: [name]}, measures: {salary: {sum: salary}, bonus: {max: extras.amount}}}}
   Open:
     base: weather
     cubes: {weather: {dimensions: {Town: [town]}, measures: {days: {count: "*"}}}}

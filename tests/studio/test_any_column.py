@@ -157,16 +157,12 @@ def test_a_latest_time_is_shown_beside_compared_numbers(page: Page, url: str) ->
     pivot.shows(["Total", "1,290.50", "450.00", "840.50", "186.8%", "12/26/2025 00:00:00 +01:00"])
 
 
-def test_a_summary_counts_each_joined_row_once_and_a_formula_warns(page: Page, url: str) -> None:
-    pivot, warning = Pivot(page, url).open(rows=["paid"], values=["quantity"]), page.get_by_test_id("repeated")
+def test_a_summary_counts_each_joined_row_once_and_a_formula_must_say_so(page: Page, url: str) -> None:
+    pivot = Pivot(page, url).open(rows=["paid"], values=["quantity"])
     choose_for_field(pivot, "Budget", "Summarize by", "Average")
     pivot.shows(["Total", "150", "1,500"], ["false", "50", "1,000"], ["true", "100", "1,500"])
-    expect(warning).to_be_hidden()
-    warning_of = dict.fromkeys(["1 + sum(2 * budget)", "avg(budget)", "count(city)", "median(budget)"], True)
-    warning_of |= dict.fromkeys(["max(budget)", "count(distinct city)", "sum(budget * price)"], False)
-    for formula, warns in warning_of.items():
-        pivot.open(values=["x"], define={"x": {"formula": formula}})
-        expect(warning).to_be_visible(visible=warns)
+    pivot.open(values=["x"], define={"x": {"formula": "avg(budget each shops)"}})
+    pivot.shows(["Total", "1,500"])
 
 
 def test_a_column_has_one_number_of_decimals_and_stands_near_its_labels(page: Page, url: str) -> None:

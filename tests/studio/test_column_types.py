@@ -77,7 +77,7 @@ def test_corrected_types_give_the_same_fields_now_and_in_the_saved_application(
     types = {"amount": "number", "seconds": "unix_time", "millis": "unix_time", "season": "year", "booked": "date"}
     assert (response := retype(client, **types, plot="text", visitors="number")).is_success, response.text
     assert (response := retype(client, "shops", opened="unix_time", rent="number")).is_success, response.text
-    own = {"Value": {"formula": "sum(amount * quantity) + sum(shops.rent)"}}
+    own = {"Value": {"formula": "sum(amount * quantity) + sum(shops.rent each sales)"}}
     assert (response := client.patch(MODEL, json={"own": own})).is_success, response.text
     check(client)
     client.post(MODEL, json={"folder": "app"}).raise_for_status()

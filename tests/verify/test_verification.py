@@ -177,7 +177,7 @@ def test_a_chain_of_references_is_verified() -> None:
         keys={name: ["id"] for name in ("customers", "addresses", "towns")},
         references=["sales.next -> customers.id", "customers.next -> addresses.id", "addresses.next -> towns.id"],
         dimensions={"Place": ["customers.addresses.towns.zone"]},
-        measures={"n": {"sum": "customers.addresses.zone"}},
+        measures={"n": {"sum": "customers.addresses.zone", "each": "sales"}},
         derive=False,
     ) as cube:
         assert verify(cube, questions_max=3).answers == 3

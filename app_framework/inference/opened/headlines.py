@@ -23,7 +23,6 @@ HEADLINES: Mapping[str, str] = {
     "overlap": "{files} added up, although they may cover the same data",
     "doubtful-row": "Rows that may be totals or notes are counted",
     "total": "A row that may be a total is counted",
-    "fan-out": "Values of a joined table are counted more than once",
     "currencies": "Totals of {columns} mix several currencies",
     "spread-dates": "Day and month may be exchanged in {names}",
     "doubtful-notation": "Values of {columns} may be misread",

@@ -30,7 +30,6 @@ from app_framework.inference.opened.warning_kinds import ModelWarning
 from app_framework.inference.profile import Reader, profile_table
 from app_framework.inference.roles import Use
 from app_framework.inference.total_rows import describe_totals
-from app_framework.olap.builder.advice import find_repeated_path
 from app_framework.olap.model.aggregation import ADDITIVE
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel, built_on
 from app_framework.olap.model.dimension import Join, JoinTree, Path
@@ -172,7 +171,6 @@ class WarningFinder:
         yield from self._compare_files(reader, model, tree, roles[tree.base.name], inferred)
         yield from _describe_unreached(reader, tree, joins, counts, roles)
         yield from _describe_unmatched(model, joins, counts)
-        yield from _describe_repeated_sums(model, counts)
         own = dict.fromkeys([tree.base.name, *(join.table.name for join in joins)])
         for name in sorted(roles.keys() - own.keys()):
             yield from self._describe_copies(reader, roles[name])
@@ -406,18 +404,6 @@ def _describe_unmatched(
                 text += f", so {join_names(dict.fromkeys(measures))} may be too low"
             tables = _list_tables(model, join.path)
             yield ModelWarning("unmatched", text, (*join.path, unmatched), tables, not measures, rows=unmatched)
-
-
-def _describe_repeated_sums(model: CubeModel, counts: Mapping[Path, _JoinCounts]) -> Iterator[ModelWarning]:
-    for caption, measure in _list_aggregates(model):
-        path = find_repeated_path(measure)
-        if path in counts and counts[path].matched > counts[path].reached:
-            table = model.joins.joins[path].table.name
-            text = (
-                f"{caption} counts a row of {table} once for each row of the main table that refers to it."
-                " To count it once, use `per` with the level of its key"
-            )
-            yield ModelWarning("fan-out", text, (caption, table), _list_tables(model, path))
 
 
 def _list_aggregates(model: CubeModel) -> Iterator[tuple[str, AggregateMeasure]]:

@@ -24,7 +24,7 @@ class Effect(IntEnum):
 EFFECTS: Mapping[str, Effect] = {
     **dict.fromkeys(("unread-files", "unread-sheets", "split-tables", "unsearched"), Effect.MISSING),
     **dict.fromkeys(("gap", "series-gap", "empty-files", "unmatched"), Effect.MISSING),
-    **dict.fromkeys(("shared-rows", "shared-ids", "overlap", "doubtful-row", "total", "fan-out"), Effect.REPEATED),
+    **dict.fromkeys(("shared-rows", "shared-ids", "overlap", "doubtful-row", "total"), Effect.REPEATED),
     **dict.fromkeys(
         ("currencies", "spread-dates", "doubtful-notation", "rounded", "misfits", "infinite"), Effect.WRONG
     ),

@@ -127,14 +127,19 @@ class ModelBuilder:
         if table.parts:
             cube = add_part_level(cube)
         rows, trees = self._with_trees(cube, self._rows_of(table))
-        if any(measure._each for measure in cube.measures):
-            from app_framework.olap.builder.each import EachExpander  # few measures have it
-
-            silent = ExpressionReader(self._database, checks_rows=False)
-            expander = EachExpander(cube, rows, silent, self._aggregations)
-            cube = expander.expand()
-            self.problems += expander.problems
+        cube = self._expand_each(cube, rows)
         return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees).build()
+
+    def _expand_each(self, cube: CubeDefinition, rows: RowReader) -> CubeDefinition:
+        if all(measure._each in ("", cube.base) for measure in cube.measures):
+            return cube
+        from app_framework.olap.builder.each import EachExpander  # few measures have it
+
+        silent = ExpressionReader(self._database, checks_rows=False)
+        expander = EachExpander(cube, rows, silent, self._aggregations)
+        cube = expander.expand()
+        self.problems += expander.problems
+        return cube
 
     def _build_part(self, cube: CubeDefinition, part_of: PartOf, table: TableSchema) -> CubeModel:
         from app_framework.olap.builder.shared_dimensions import SharedDimensions, name_part  # few models have parts
@@ -166,6 +171,7 @@ class ModelBuilder:
         known = (measure for measure in model.definition.measures if measure.name in model.measures)
         cube = replace(model.definition, measures=(*known, *measures))
         rows = RowReader(self._reader, model.joins)
+        cube = self._expand_each(cube, rows)
         return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, {}).extended(model)
 
     def _with_trees(self, cube: CubeDefinition, rows: RowReader) -> tuple[RowReader, Trees]:

@@ -14,6 +14,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
 from app_framework.olap.builder.cube_builder import ModelBuilder
+from app_framework.olap.builder.double_counting import check_repeated_sums, check_running_totals
 from app_framework.olap.builder.row_formulas import Part, split_formulas
 from app_framework.olap.errors import INVALID_QUERY, UNKNOWN_LEVEL, UNKNOWN_MEASURE, QueryProblem
 from app_framework.olap.long_queries import has_long_definitions
@@ -120,19 +121,25 @@ class DefinedMeasures:
             if computer.problems:
                 return model, list(computer.problems)
             model = with_computed(model, [dimension for dimension in found if dimension is not None])
-        model = builder.extended(model, [declared for declared in read if declared is not None])
-        if calls and self.columns is None and not builder.problems:  # for a query cube, its data cubes check this
-            return model, [*self._refuse_hidden(model, calls)]
-        if self.columns is None or builder.problems:
+        declared = [definition for definition in read if definition is not None]
+        if self.columns is not None:  # only its data cubes know their tables, and check `each` against them
+            declared = [replace(definition, _each="") for definition in declared]
+        model = builder.extended(model, declared)
+        if builder.problems:
             return model, list(map(self._explained, builder.problems))
-        return self._over_applications(model, self.columns, [declared for declared in read if declared is not None])
+        if problems := [*check_running_totals(model, declared)]:
+            return model, problems
+        if self.columns is not None:  # it has only columns of base tables, and its data cubes check for hidden ones
+            return self._over_applications(model, self.columns, declared)
+        hidden = [*self._refuse_hidden(model, calls)] if calls else []
+        return model, hidden or [*check_repeated_sums(model, declared)]
 
     def _refuse_hidden(self, extended: CubeModel, calls: Mapping[str, Part]) -> Iterator[ModelProblem]:
         """Yield a problem for each column of a hidden field that a formula reads. Rules have removed theirs already."""
         hidden = find_hidden_columns(self.model)
-        for name, part in calls.items():
-            measure = extended.measures[name]
-            if isinstance(measure, AggregateMeasure):
+        for name, measure in extended.measures.items():
+            part = calls.get(extended._find_owner(name))
+            if part is not None and isinstance(measure, AggregateMeasure):
                 for _, column in sorted(measure.columns & hidden):
                     text = f"column {column!r} belongs to a hidden field, so a formula cannot read it."
                     yield ModelProblem(("define", part.owner, "formula"), "HIDDEN_COLUMN", text)
@@ -177,9 +184,6 @@ class DefinedMeasures:
 
     def _refused(self, measure: MeasureDefinition) -> ModelProblem | None:
         """Return the reason why a query cannot define a measure, None if it can."""
-        if measure._each:
-            text = "only the model of the cube can have a measure with `each`. In a query, use `per` with `max`."
-            return ModelProblem(measure.path, "NOT_IN_QUERIES", text)
         if measure.kind not in ONLY_IN_MODELS:
             return None
         text = f"`{measure.kind}` {ONLY_IN_MODELS[measure.kind]}; only the model of the cube can have such a measure."

@@ -2,7 +2,8 @@
 
 Each call of an aggregation becomes an ordinary measure. This module only finds where the calls begin and end. Their
 arguments and the rest of the formula are then parsed and checked like any other expression.
-A call such as ``avg(max(customers.age) per customer)`` becomes a measure with `per` over the inner call.
+A call such as ``avg(max(customers.age) per customer)`` becomes a measure with `per` over the inner call, and
+``sum(accounts.seats each accounts)`` one with `each`.
 """
 
 from __future__ import annotations
@@ -16,12 +17,14 @@ from types import MappingProxyType
 
 from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregations, list_row_functions
+from app_framework.olap.model.language import EACH
 from app_framework.olap.model.reader import SHOWN
 
 Body = Mapping[str, object]
 
 _NAME = r'"(?:[^"]|"")+"|[\w.]+'
 _PER = re.compile(rf"\s*per\s+((?:{_NAME})(?:\s*,\s*(?:{_NAME}))*)", re.IGNORECASE)
+_EACH = re.compile(r'(?<=\s)each\s+("(?:[^"]|"")+"|[\w.]+)\Z', re.IGNORECASE)
 _HIDDEN: Body = MappingProxyType({"visible": False})
 _DISTINCT = re.compile(r"distinct\b\s*", re.IGNORECASE)
 
@@ -87,15 +90,24 @@ def _split_call(
     """Return the measure for a call, after the one that it aggregates for each member of some levels."""
     inner = next(_find_calls(call.argument, functions), None)
     if inner is None or inner.start or not (per := _PER.fullmatch(call.argument, inner.end)):
-        return {name: replace(part, aggregate={call.kind: call.argument, **shown})}
-    levels = [
-        written[1:-1].replace('""', '"') if written[0] == '"' else written for written in re.findall(_NAME, per[1])
-    ]
+        return {name: replace(part, aggregate={**_declare(call), **shown})}
+    levels = [*map(_unquote, re.findall(_NAME, per[1]))]
     of = next(free)
     return {
-        of: Part(part.owner, {FORMULA: call.argument[: inner.end]}, {inner.kind: inner.argument, **_HIDDEN}),
+        of: Part(part.owner, {FORMULA: call.argument[: inner.end]}, {**_declare(inner), **_HIDDEN}),
         name: Part(part.owner, {"per": levels, "of": of, "aggregate": call.kind, **shown}),
     }
+
+
+def _declare(call: _Call) -> Body:
+    """Return a call without `per` in the language of models."""
+    if each := _EACH.search(call.argument):
+        return {call.kind: call.argument[: each.start()].rstrip(), EACH: _unquote(each[1])}
+    return {call.kind: call.argument}
+
+
+def _unquote(name: str) -> str:
+    return name[1:-1].replace('""', '"') if name[0] == '"' else name
 
 
 def _find_calls(text: str, functions: Mapping[str, str]) -> Iterator[_Call]:

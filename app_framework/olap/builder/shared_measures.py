@@ -11,7 +11,7 @@ from app_framework.olap.model.definition import PartOf
 
 
 def check_shared_measures(models: Sequence[CubeModel]) -> Iterator[ModelProblem]:
-    """Yield a problem for each name in `shared-measures` that is not a measure of several parts."""
+    """Yield a problem for each measure of several parts that `shared-measures` lacks, and for each other name in it."""
     for part_of in {own.whole: own for own in map(_find_whole, models) if own}.values():
         shared = _find_shared(part_of, models)
         for position, name in enumerate(part_of.shared_measures):
@@ -19,20 +19,15 @@ def check_shared_measures(models: Sequence[CubeModel]) -> Iterator[ModelProblem]
                 text = f"no two parts of cube {part_of.whole!r} aggregate a measure {name!r}."
                 path = (*part_of.path, "shared-measures", position)
                 yield ModelProblem(path, "UNKNOWN_MEASURE", text, near_matches(name, shared), word=name)
-
-
-def list_merged_measures(model: CubeModel, models: Iterable[CubeModel]) -> Iterator[tuple[str, str]]:
-    """Yield the whole with a warning for each measure that a part shares with earlier ones, unless that is meant."""
-    if (part_of := _find_whole(model)) is None:
-        return
-    for name, parts in _find_shared(part_of, models).items():
-        if parts[-1] == model.name and name not in part_of.shared_measures:
-            warning = (
-                f"measure {name!r}: the parts {' and '.join(map(repr, parts))} have it, so the cube computes it over"
-                " the rows of all of them, and a sum adds them up. To keep them apart, give each another name. If this"
-                f" is meant, add `shared-measures: [{', '.join([*part_of.shared_measures, name])}]` to the cube."
-            )
-            yield part_of.whole, warning
+        for name, parts in shared.items():
+            if name not in part_of.shared_measures:
+                listed = ", ".join(dict.fromkeys([*part_of.shared_measures, *shared]))
+                text = (
+                    f"the parts {' and '.join(map(repr, parts))} have the measure {name!r}, so cube {part_of.whole!r}"
+                    " would compute it over the rows of all of them, and a sum would add them up. To keep them apart,"
+                    f" give each another name. If this is meant, add `shared-measures: [{listed}]` to the cube."
+                )
+                yield ModelProblem((*part_of.path, "parts"), "SHARED_MEASURE", text, of_key=True)
 
 
 def _find_whole(model: CubeModel) -> PartOf | None:

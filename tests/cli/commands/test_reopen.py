@@ -277,7 +277,6 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     (data / "staff.csv").write_text("name,age\nAda,30\nBo,41\n")
     causes = [
         "2024-01 (1).csv and 2024-01.csv share 20 rows",
-        "Stock counts a row of products once for each row of the main table",
         "The table staff (staff.csv) is not in the cube",
         "1 of the 3 rows of products is not in the cube",
         "1 row of products.csv is skipped (skip-totals)",
@@ -289,8 +288,8 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
         assert all(map(str.startswith, warnings, expected)), warnings
 
     def work(client: httpx.Client) -> None:
-        check(client, [causes[0], *causes[2:]])
-        correct(client, own={"Stock": {"formula": "sum(products.units_in_stock) / 2"}})
+        check(client, causes)
+        correct(client, own={"Stock": {"formula": "sum(products.units_in_stock each products) / 2"}})
         check(client, causes)
         client.post("/studio/cubes/data/application", json={"folder": "shop"}).raise_for_status()
 
@@ -306,7 +305,7 @@ def test_doubts_are_warnings_of_the_pages_and_last_as_long_as_their_cause(folder
     with run_saved(folder / "shop") as client:
         check(
             client,
-            ["10 rows of the cube have a value of product that is not in products, so Stock", causes[1]],
+            ["10 rows of the cube have a value of product that is not in products, so Stock"],
         )
 
     (data / "products.csv").unlink()

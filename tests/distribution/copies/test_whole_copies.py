@@ -83,7 +83,11 @@ def test_a_node_without_a_copy_answers_and_refuses_like_one_with_it(start, shop,
     revenue, initial = {"measures": ["revenue"]}, {"x": {"expression": "left(region, 1)"}}
     for status, path, body in [
         (200, "both/query", {"measures": ["revenue", "goal"], "levels": ["region"], "totals": "grand"}),
-        (200, "sales/query", {"measures": ["x"], "define": {"x": {"quantile": "goals.goal", "q": 0.25}}}),
+        (
+            200,
+            "sales/query",
+            {"measures": ["x"], "define": {"x": {"quantile": "goals.goal", "q": 0.25, "each": "sales"}}},
+        ),
         (200, "sales/query", {**revenue, "levels": ["x"], "define": {"x": {"expression": "row.revenue // 10"}}}),
         (200, "sales/query", {**revenue, "where": {"date": {"relative": "last 60 days as of latest"}}}),
         (200, "sales/drillthrough", {"coordinates": {"x": "n"}, "define": initial}),

@@ -139,12 +139,12 @@ def test_a_running_total_of_each_counts_a_row_once_or_is_refused(http):
 
 
 @pytest.mark.parametrize(
-    ("per", "options", "is_hinted"), [("item", {}, True), ("item", {"aggregate": "sum"}, False), ("date", {}, False)]
+    ("per", "options", "is_refused"), [("item", {}, True), ("item", {"aggregate": "sum"}, False), ("date", {}, False)]
 )
-def test_a_running_total_of_a_plain_per_has_a_hint_unless_it_adds_up(http, per, options, is_hinted):
+def test_a_running_total_of_a_plain_per_is_refused_unless_it_adds_up(http, per, options, is_refused):
     define = {"root": {"formula": "sqrt(sold)"}, "roots": {"per": [per], "aggregate": "sum", "of": "root"}}
     answer = ask(http, ["x"], ["date"], define=define | {"x": {"cumulative": "roots", "level": "date", **options}})
-    assert ["`aggregate: sum`" in hint for hint in answer.get("hints", ())] == [True] * is_hinted
+    assert ("`aggregate: sum`" in answer.get("detail", ""), "rows" in answer) == (is_refused, not is_refused)
 
 
 def test_not_on_a_label_has_a_hint_that_names_none(http):
@@ -244,39 +244,56 @@ def share_a_measure(shop, **more):
     shop.update(more)
 
 
-@pytest.mark.parametrize("declared", [[], ["plans"]])
-def test_a_measure_of_two_parts_is_added_up_with_a_warning_until_it_is_declared(tmp_path, caplog, declared):
-    with serve(tmp_path, lambda shop: share_a_measure(shop, **{"shared-measures": declared})) as http:
+def read_refusal(tmp_path, change):
+    with pytest.raises(ComponentCreationError) as raised, prepare(tmp_path, change).run():
+        pass
+    return " ".join(str(raised.value.__cause__).split())
+
+
+@pytest.mark.promise
+def test_a_measure_of_two_parts_is_refused(tmp_path):
+    refusal = read_refusal(tmp_path, share_a_measure)
+    assert "the parts 'planning' and 'selling' have the measure 'plans'" in refusal
+    assert "`shared-measures: [plans]`" in refusal
+
+
+def test_a_shared_measure_is_added_up(tmp_path):
+    with serve(tmp_path, lambda shop: share_a_measure(shop, **{"shared-measures": ["plans"]})) as http:
         assert ask(http, ["plans"])["rows"] == [[7]]
         of_sales = ask(http, ["plans"], where={"item": "tea"})
         assert of_sales["rows"] == [[2]]
         assert "no level 'item'" in of_sales["hints"][0]
-    assert caplog.text.count("cube 'shop', measure 'plans': the parts 'planning' and 'selling'") == (not declared)
 
 
 def test_a_shared_measure_that_only_one_part_has_is_refused(tmp_path):
-    runner = prepare(tmp_path, lambda shop: shop.update({"shared-measures": ["sold"]}))
-    with pytest.raises(ComponentCreationError) as raised, runner.run():
-        pass
-    assert "no two parts" in str(raised.value.__cause__)
+    assert "no two parts" in read_refusal(tmp_path, lambda shop: shop.update({"shared-measures": ["sold"]}))
 
 
-@pytest.mark.parametrize(("second", "is_warned"), [("value", True), ("name", False)])
-def test_two_hierarchies_over_other_columns_of_a_bridge_get_a_warning(tmp_path, caplog, second, is_warned):
+def add_labels(first, second):
     def change(shop):
-        columns = {"First": "name", "Second": second}
         shop["parts"]["selling"]["dimensions"] = {
-            name: {"through": "labels", "levels": {name.lower(): column}} for name, column in columns.items()
+            name: {"through": "labels", "levels": {f"{name}_{column}": column for column in columns}}
+            for name, columns in {"a": first, "b": second}.items()
         }
 
-    with serve(tmp_path, change):
-        assert ("levels: [name, value]" in caplog.text) == is_warned
+    return change
 
 
-def test_a_running_total_of_a_repeated_budget_has_a_hint(tmp_path):
+@pytest.mark.promise
+def test_two_hierarchies_over_other_columns_of_a_bridge_are_refused(tmp_path):
+    assert "levels: [name, value]" in read_refusal(tmp_path, add_labels(["name"], ["value"]))
+
+
+def test_two_hierarchies_with_all_columns_of_a_bridge_combine_different_rows(tmp_path):
+    with serve(tmp_path, add_labels(["name", "value"], ["value", "name"])) as http:
+        same_row, any_rows = (ask(http, ["sold"], ["a_name", value])["rows"] for value in ("a_value", "b_value"))
+    assert {(*row[:2],) for row in same_row} < {(*row[:2],) for row in any_rows}
+
+
+def test_a_running_total_of_a_repeated_budget_is_refused(tmp_path):
     with serve(tmp_path, lambda shop: shop.update(replication="always")) as http:
-        answer = ask(http, ["x"], ["date"], define={"x": {"cumulative": "variance", "level": "date"}})
-        assert "may count in several" in answer["hints"][0]
+        query = {"measures": ["x"], "levels": ["date"], "define": {"x": {"cumulative": "variance", "level": "date"}}}
+        assert "repeats one value" in http.post("/cubes/shop/query", json=query).json()["detail"]
         assert ask(http, ["target"], where={"date": {"relative": "last month as of 2025-02-10"}})["rows"] == [[85]]
 
 

@@ -95,7 +95,7 @@ class Node:
             if MEASURES[name].table == "budget" and lacked - {None}:
                 assert any(f"no level {one!r}" in hints for one in lacked), (column, answer.get("hints"))
                 assert {value for members, value in cells if len(members) == len(shown)} <= {None}, column
-            elif "may count in several" not in hints:
+            else:
                 assert "has no level" not in hints, column
                 for members, value in cells:
                     cell = Cell(self._business, name, members, passes)

@@ -70,6 +70,7 @@ def prepare(folder, rules=RULES, parts=PARTS):
     references = [f"rentals.{key} -> {table}.{key}" for table, key in KEYS.items()] + ["plans.film -> films.film"]
     dimensions = {"Film": ["films.rating", "films.film"], "Store": ["store"]}
     whole = {"dimensions": dimensions, "parts": parts, "measures": {"net": {"formula": "revenue - repairs"}}}
+    whole["shared-measures"] = ["turnover"]
     settings = {
         "database": {"tables": tables, "references": references},
         "schemas": {"Video": {"cubes": {"video": whole}}},

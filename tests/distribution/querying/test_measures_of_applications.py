@@ -23,7 +23,7 @@ SALES: list[dict[str, object]] = [
 RETURNS: list[dict[str, object]] = [{"month": 2, "item": "tea", "back": 1}, {"month": 3, "item": "tea", "back": 2}]
 OWN: dict[str, object] = {
     "best": {"per": ["item"], "aggregate": "max", "of": "sold"},
-    "so_far": {"cumulative": "best", "level": "month"},
+    "so_far": {"cumulative": "best", "level": "month", "aggregate": "sum"},
     "place": {"rank": "lines", "hierarchy": "Month", "ascending": True},
     "mean": {"cumulative": "lines", "level": "month", "window": [-1, 0], "aggregate": "avg"},
     "earlier": {"shift": "lines", "level": "month"},

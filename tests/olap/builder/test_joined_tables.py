@@ -1,11 +1,13 @@
 """Rows of joined tables count once with `each`, and a bridge table refuses whatever would count a fact twice."""
 
+import re
+
 import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.errors import ModelError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError
-from app_framework.olap.builder.advice import list_warnings
+from app_framework.security.cube_rules import ReadablePart
 
 COLUMNS = {
     "accounts": {"account": "int", "seats": "int"},
@@ -31,8 +33,8 @@ def build():
             [Insert(name, [dict(zip(COLUMNS[name], row, strict=True)) for row in rows]) for name, rows in ROWS.items()]
         )
 
-        def build(x=None, dimensions=DIMENSIONS, **more):
-            measures = {"total": {"sum": "n"}, **({"x": x} if x else {})}
+        def build(x=None, dimensions=DIMENSIONS, others=None, **more):
+            measures = {"total": {"sum": "n"}, **(others or {}), **({"x": x} if x else {})}
             return Cube.of(
                 CubeDefinition.of("usage", base="events", dimensions=dimensions, measures=measures, **more), database
             )
@@ -41,21 +43,85 @@ def build():
 
 
 @pytest.mark.parametrize(
-    ("measure", "value", "is_warned"),
+    ("measure", "value"),
     [
-        ({"sum": "accounts.seats"}, 32, True),
-        ({"sum": "accounts.seats", "each": "events"}, 32, False),
-        ({"sum": "accounts.seats", "each": "accounts"}, 22, False),
-        ({"quantile": "accounts.seats", "q": 0.5, "each": "accounts"}, 7, False),
-        ({"count": "*", "each": "accounts"}, 3, False),
-        ({"max": "accounts.seats"}, 10, False),
-        ({"sum": "n * accounts.seats"}, 106, False),
+        ({"sum": "accounts.seats", "each": "events"}, 32),
+        ({"sum": "accounts.seats", "each": "accounts"}, 22),
+        ({"quantile": "accounts.seats", "q": 0.5, "each": "accounts"}, 7),
+        ({"count": "*", "each": "accounts"}, 3),
+        ({"max": "accounts.seats"}, 10),
+        ({"sum": "n * accounts.seats"}, 106),
     ],
 )
-def test_a_joined_row_counts_once_or_the_model_warns(build, measure, value, is_warned):
-    cube = build(measure)
-    assert cube.query_sync(CubeQuery(["x"])).rows == [(value,)]
-    assert ["add `each: accounts`" in warning for warning in list_warnings(cube.model)] == [True] * is_warned
+def test_each_says_how_often_a_joined_row_counts_in_models_and_queries(build, measure, value):
+    assert build(measure).query_sync(CubeQuery(["x"])).rows == [(value,)]
+    assert build().query_sync(CubeQuery(["x"], define={"x": measure})).rows == [(value,)]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("kind", ["sum", "avg", "count"])
+def test_an_aggregation_of_only_a_joined_table_is_refused_with_both_spellings(build, kind):
+    measure = {kind: "accounts.seats"}
+    with pytest.raises(ModelError, match=r"(?s)`each: accounts`.*`each: events`"):
+        build(measure)
+    with pytest.raises(QueryError, match=r"define\.x.*`each: accounts`.*`each: events`"):
+        build().query_sync(CubeQuery(["x"], define={"x": measure}))
+
+
+def test_the_spellings_that_a_refused_formula_names_work(build):
+    def compute(call):
+        return build().query_sync(CubeQuery(["x"], define={"x": {"formula": f"1 + {call}"}})).rows[0][0]
+
+    with pytest.raises(QueryError) as refusal:
+        compute("sum(2 * seats)")
+    assert [*map(compute, re.findall(r"`(sum\(.*?)`", str(refusal.value)))] == [45, 65]
+
+
+def test_a_running_total_in_a_query_counts_each_joined_row_once(build):
+    define = {"seats": {"sum": "accounts.seats", "each": "accounts"}, "x": {"cumulative": "seats", "level": "month"}}
+    assert [row[-1] for row in build().query_sync(CubeQuery(["x"], ["year", "month"], define=define)).rows] == [10, 22]
+
+
+def test_each_in_a_query_reads_no_hidden_column_and_obeys_a_rule(build):
+    cube = build({"max": "accounts.seats", "visible": False})
+    query = CubeQuery(["y"], define={"y": {"formula": "sum(accounts.seats each accounts)"}})
+    with pytest.raises(QueryError, match="belongs to a hidden field"):
+        cube.query_sync(query)
+    cube = build({"max": "accounts.seats"})
+    with pytest.raises(QueryError, match="seats"):
+        cube.readable(ReadablePart(hide=frozenset({"x"}))).query_sync(query)
+    assert cube.readable(ReadablePart(({"account": [1, 2]},))).query_sync(query).rows == [(15,)]
+
+
+NOT_ADDING_UP = {
+    "per": {"per": ["account"], "of": "total", "aggregate": "count"},
+    "rank": {"rank": "total", "hierarchy": "Account"},
+    "share": {"share": "total", "hierarchy": "Account"},
+    "distinct": {"at": "accounts", "members": {"account": 1}},
+}
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("inner", NOT_ADDING_UP.values(), ids=NOT_ADDING_UP)
+def test_a_running_total_of_values_that_do_not_add_up_needs_aggregate(build, inner):
+    running = {"cumulative": "twice", "level": "month"}
+    measures = {"accounts": {"count_distinct": "account"}, "inner": inner, "twice": {"formula": '2 * "inner"'}}
+    with pytest.raises(ModelError, match=r"(?s)take `cumulative` of.*`aggregate: sum`"):
+        build(running, others=measures)
+    cube = build(running | {"aggregate": "sum"}, others=measures)
+    with pytest.raises(QueryError, match=r"define\.y.*`aggregate: sum`"):
+        cube.query_sync(CubeQuery(["y"], define={"y": running}))
+    (*_, first, _), (*_, second, both) = cube.query_sync(
+        CubeQuery(["twice", "x"], ["year", "month"], {"account": 1})
+    ).rows
+    assert both == first + second
+
+
+def test_shares_of_one_whole_and_a_per_along_its_own_level_still_add_up(build):
+    others = {"part": {"share": "total", "hierarchy": "Account"}, "n": NOT_ADDING_UP["per"]}
+    for of, last in [("part", 1), ("n", 3)]:
+        cube = build({"cumulative": of, "level": "account"}, others=others)
+        assert cube.query_sync(CubeQuery(["x"], ["account"])).rows[-1] == (3, pytest.approx(last))
 
 
 def test_a_fact_counts_once_in_each_cell_and_in_the_total(build):
@@ -99,7 +165,7 @@ def test_the_model_is_refused(build, model, message):
     [
         ({"any": [{"tag": "vip"}, {"account": 3}]}, "only `where` can"),
         ({"levels": ["x"], "define": {"x": {"expression": "upper(tag)"}}}, "no level can be computed"),
-        ({"define": {"x": {"sum": "accounts.seats", "each": "accounts"}}}, "only the model"),
+        ({"define": {"x": {"sum": "n", "each": "accounts"}}}, "no single value"),
     ],
 )
 def test_the_query_is_refused(build, query, message):

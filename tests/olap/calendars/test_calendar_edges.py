@@ -12,7 +12,7 @@ import pytest
 from app_framework.database import Insert
 from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.distribution.model.published_model import PublishedModel
-from app_framework.olap import CubeQuery, QueryError, build_cubes
+from app_framework.olap import CubeQuery, QueryError
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper
@@ -192,7 +192,6 @@ def daily() -> Iterator[CubeTester]:
             "weekends": {"cumulative": "n", "level": "date", "partition": "year", "keep": ["weekday"]},
             "monthly": {"cumulative": "n", "level": "month", "partition": "year"},
             "part": {"share": "n", "hierarchy": "Shop"},
-            "parts": {"cumulative": "part", "level": "date", "partition": "year"},
             "of_all": {"share": "n"},
             "pareto": {"cumulative": "of_all", "level": "date"},
         },
@@ -300,11 +299,3 @@ def test_a_shift_along_years_reads_whole_years_also_under_a_filter_on_months(dai
 def test_a_range_up_to_the_end_of_a_month_reads_all_of_a_longer_one(daily: CubeTester) -> None:
     define = {"x": {"date_shift": "monthly", "level": "date", "by": "P1M"}}
     assert daily.query(["x"], [], {"date": {"from": "2025-02-01", "to": "2025-02-28"}}, define=define).value == 31
-
-
-def test_the_start_warns_of_a_running_total_of_shares(daily: CubeTester, caplog: pytest.LogCaptureFixture) -> None:
-    (cube,) = build_cubes([daily.cube.model.definition], daily.cube.database)
-    cube.close()
-    (warning,) = caplog.messages
-    assert "`running_n: {cumulative: n, level: date, partition: year}`" in warning
-    assert "`parts: {share: running_n, hierarchy: Shop}`" in warning

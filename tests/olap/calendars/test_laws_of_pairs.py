@@ -60,6 +60,7 @@ AMONG_PERIODS: Words = {
 }
 WORDS = {**ACROSS, **ALONG, **AMONG_PERIODS}
 OF_ONE_NODE = {"lookup", "lookup by month", "python"}
+NOT_ADDING_UP = {"share", "parent_share", "rank", "per"}
 MONTHS = ["year", "month"]
 
 
@@ -96,6 +97,8 @@ def ask(cube: Any, words: list[Mapping[str, object]], levels: list[str], **more:
         define[f"m{number}"] = {
             key: each.replace(OF, of) if isinstance(each, str) else each for key, each in word.items()
         }
+        if "cumulative" in word and any(next(iter(inner)) in NOT_ADDING_UP for inner in words[len(words) - number :]):
+            define[f"m{number}"]["aggregate"] = "sum"
         of = f"m{number}"
     return {tuple(row[:-1]): row[-1] for row in cube(CubeQuery([of], levels, define=define, **more)).rows}
 

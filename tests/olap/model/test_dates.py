@@ -15,7 +15,6 @@ from hypothesis import given, settings, strategies as st
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, build_cubes, read_model
 from app_framework.olap.model.calendar import PARTS
-from app_framework.testing import DistributionTestHelper
 from tests.examples import examples
 from tests.olap.generated_cube import maybe
 from tests.olap.oracle import OracleCube, OracleMeasure
@@ -183,51 +182,15 @@ def test_the_oracle_reads_the_same_parts(moments: list[datetime | None], levels:
             assert (answer.rows, answer.grouping) == oracle.answer(question)
 
 
-WEEKS = {
-    "T": {"date": "day", "levels": ["year", "week", "date"]},
-    "W": {"date": "day", "levels": ["week_year", "week"]},
-}
-WALKS = {
-    "before": {"shift": "rows", "level": "T.week"},
-    "strictly": {"shift": "rows", "level": "T.week", "strict": True},
-    "more": {"formula": "before + 1"},
-    "to_date": {"cumulative": "rows", "level": "T.date"},
-    "in_week": {"cumulative": "rows", "level": "T.date", "window": "P2D", "partition": "T.week"},
-    "near": {"cumulative": "rows", "level": "T.date", "window": "P2D"},
-    "week_before": {"shift": "rows", "level": "W.week"},
-}
-CUT = (
-    "level 'week' belongs to the year of the week: 30 December 2024 is in week 1 of 2025."
-    " Put `week_year` above it instead of 'year'."
-)
+@pytest.mark.promise
+@pytest.mark.parametrize("period", ["year", "quarter", "month"])
+def test_weeks_below_a_period_that_cuts_them_are_refused(database: Database, period: str) -> None:
+    def build(**hierarchies: list[str]) -> Cube:
+        dimensions = {name: {"date": "day", "levels": levels} for name, levels in hierarchies.items()}
+        cubes = {"c": {"dimensions": dimensions, "measures": {"rows": {"count": "*"}}}}
+        return build_cubes(read_model({"S": {"base": "t", "cubes": cubes}}, {}).cubes, database)[0]
 
-
-def test_weeks_below_a_calendar_year_are_warned_of_and_not_walked_along(
-    database: Database, caplog: pytest.LogCaptureFixture
-) -> None:
-    """Groupings, filters, windows of time, and walks along only one of both levels keep working."""
-    cubes = {"c": {"dimensions": WEEKS, "measures": {"rows": {"count": "*"}, **WALKS}}}
-    (cube,) = build_cubes(read_model({"S": {"base": "t", "cubes": cubes}}, {}).cubes, database)
-    assert caplog.messages == [f"cube 'c', hierarchy T.T: {CUT}"]
-    both, days = ["T.year", "T.week"], ["T.year", "T.week", "T.date"]
-
-    def refused(*levels: str) -> list[str]:
-        problems = cube.check(CubeQuery(measures=[*WALKS], levels=levels))
-        assert all(problem.detail.endswith(CUT) for problem in problems)
-        return [[*WALKS][int(problem.field.removeprefix("measures[").rstrip("]"))] for problem in problems]
-
-    assert refused(*both) == refused(*days) == ["before", "strictly", "more", "to_date", "in_week"]
-    assert refused("T.week") == refused("T.year") == refused("W.week_year", "W.week") == []
-    assert members(cube, *both, where={"T.week": 1}) == [(2024, 1)]
-
-
-def test_weeks_are_not_walked_along_in_a_query_cube_either(distribution: DistributionTestHelper) -> None:
-    """The node knows them by the expression of the application."""
-    rows = {"t": [{"day": "2024-12-30"}]}
-    distribution.data_node(
-        "a", rows, dimensions=WEEKS, measures={"rows": {"count": "*"}}, columns={"t": {"day": "date"}}
-    )
-    world = distribution.query_node("world", {"app": ["T.year"]})
-    define = {"before": WALKS["before"]}
-    (problem,) = world.cube.check(CubeQuery(measures=["before"], levels=["T.year", "T.week"], define=define))
-    assert problem.detail.endswith(CUT)
+    with pytest.raises(ModelError, match=f"(?s)Put `week_year` above it instead of '{period}'.*hierarchy of its own"):
+        build(T=[period, "week"])
+    assert members(build(T=["week_year", "week"]), "week_year", "week", where={"week": 1})[-1] == (2025, 1)
+    assert members(build(T=[period], W=["week"]), period, "week", where={"week": 1})

@@ -229,6 +229,8 @@ def test_a_word_equals_plain_python_in_every_pair(cubes: Cubes, word: str, asked
         for inner in inside[i : i + 4]:
             name = f"{word} of {inner} of {of[0]}"
             definition, cubes.oracle.measures[name] = build(f"{inner} of {of[0]}")
+            if "cumulative" in definition and inner in ("share", "parent_share", "rank", "per"):
+                definition = {"aggregate": "sum", **definition}  # their values do not add up
             new[name] = {} if word == "python" else definition
             tested.append(f"{inner} inside")
         # At a fixed month, measures along time may look past a filter that hides this month from all others.

@@ -248,7 +248,7 @@ def test_a_filter_applies_to_running_measures_of_longer_cells() -> None:
         "of_a": {"filter": "running", "where": {"shop": "a"}},
         "kinds": {"count_distinct": "n"},
         "known": {"closing": "kinds", "level": "date", "per": ["shop"]},
-        "of_three_weeks": {"cumulative": "known", "level": "date", "window": "P3W"},
+        "of_three_weeks": {"cumulative": "known", "level": "date", "window": "P3W", "aggregate": "sum"},
         "at_a": {"at": "of_three_weeks", "members": {"shop": "a"}},
     }
     with Database.open(tables=[Table("sales", columns={"day": "date", "shop": "varchar", "n": "int"})]) as database:

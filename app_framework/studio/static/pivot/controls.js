@@ -5,7 +5,6 @@ import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
 import { entryOf } from "./model/entries.js";
 import { CHARTS, EMPTY, fromHash, nameOfTop, toHash, withFilter } from "./model/layout.js";
-import { describeRepeatedSums } from "./own/summaries.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
@@ -56,8 +55,6 @@ export class Controls {
     this.panel.update(layout);
     this.period.update(periodOf(layout, this.page.cube), layout);
     this.openView.update(layout);
-    one("repeated").textContent = describeRepeatedSums(this.page.cube, layout);
-    one("repeated").hidden = !one("repeated").textContent;
     one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, define: layout.define, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", "");
     for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;

@@ -27,6 +27,13 @@ export const splitPer = (piece) => {
   const levels = rest.join("");
   return isOverRows(piece) && !before.trim() && /^\s*per\s/i.test(levels) ? { outer, inner, levels } : null;
 };
+
+// Returns a call such as sum(accounts.seats each accounts) as its beginning and its end from `each` on, which names a table.
+export const splitEach = (piece) => {
+  const at = piece.search(/\seach\s+("(?:[^"]|"")+"|[\p{L}\p{N}_.]+)\s*\)$/iu);
+  return at < 0 ? [piece, ""] : [piece.slice(0, at), piece.slice(at)];
+};
+
 const tokensOf = (formula) => piecesOf(formula).flatMap((piece) => (isOverRows(piece) ? piece : piece.match(TOKENS) ?? []));
 
 // Returns those of some names that a formula mentions.
@@ -37,7 +44,7 @@ export const namesIn = (formula, names) => {
 
 // Returns whether a formula only adds, subtracts and scales measures for which `addsUp(name)` is true.
 export const isLinear = (formula, addsUp) => {
-  let shape = tokensOf(formula).map((token) => (/^\.?\d/.test(token) ? "1" : "+-*/(),".includes(token) ? token : /^coalesce$/i.test(token) ? "c" : (/^(sum|count)\s*\((?!\s*distinct\b)/i.test(token) && !splitPer(token)) || addsUp(unquoted(token)) ? "M" : "?")).join("");
+  let shape = tokensOf(formula).map((token) => (/^\.?\d/.test(token) ? "1" : "+-*/(),".includes(token) ? token : /^coalesce$/i.test(token) ? "c" : (/^(sum|count)\s*\((?!\s*distinct\b)/i.test(token) && !splitPer(token) && !splitEach(token)[1]) || addsUp(unquoted(token)) ? "M" : "?")).join("");
   for (let before = ""; before !== shape;) {
     before = shape;
     shape = shape.replace(/c\(M,1\)/, "M").replace(/(?<![c?])\(([1M])\)/, "$1").replace(/(?<!\/)1[*/]1/, "1").replace(/(?<!\/)(M[*/]1|1\*M)/, "M").replace(/(^|\()[-+]([1M])/, "$1$2").replace(/(^|\()([1M])[-+]\2(?![*/])/, "$1$2");

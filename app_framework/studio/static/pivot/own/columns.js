@@ -1,6 +1,6 @@
 // The columns that formulas over rows read, and the translation of what people type into the names of the node.
 import { request } from "../../request.js";
-import { isOverRows, piecesOf, splitPer } from "../model/formula.js";
+import { isOverRows, piecesOf, splitEach, splitPer } from "../model/formula.js";
 import { inFormula } from "./completion.js";
 
 const NAME = /'(?:[^']|'')*'|(?<![.\p{L}\p{N}_])(?:"((?:[^"]|"")*)"|\[([^\]]*)\]|([\p{L}_][\p{L}\p{N}_]*))(?![\p{L}\p{N}_.]|\s*\()|"(?:[^"]|"")*"/gu;
@@ -38,6 +38,8 @@ export const translate = (typed, measures, columns) => {
     if (!isOverRows(piece)) return replaceNames(piece, ofCells);
     const per = splitPer(piece);
     if (per) return per.outer + replaceNames(per.inner, ofRows) + per.levels;
+    const [call, each] = splitEach(piece);
+    if (each) return replaceNames(call, ofRows) + each;
     const summed = /^sum\s*\((.*)\)$/is.exec(replaceNames(piece, ofCells))?.[1]?.trim();
     return sums.includes(summed) ? summed : replaceNames(piece, ofRows);
   }).join("");

@@ -10,7 +10,6 @@ import { checkName, renameMeasure } from "./changes.js";
 import { readColumns, translate } from "./columns.js";
 import { completionOf, inFormula } from "./completion.js";
 import { makeProduct } from "./product.js";
-import { describeRepeatedSums } from "./summaries.js";
 import { convertColumns } from "./types.js";
 
 const PATIENCE_MS = 300;
@@ -27,7 +26,7 @@ const askForTotal = async (model, wanted, own, signal) => {
   const query = { measures: [name], ...sharedBy({ ...layout, rows: [], columns: [], values: [name], having: {} }, cube) };
   try {
     const { columns, rows } = await (await post(cube, "query", query, { signal })).json();
-    return { type: columns.at(-1).type, value: rows[0]?.at(-1) ?? null, warning: describeRepeatedSums(cube, { values: [name] }) };
+    return { type: columns.at(-1).type, value: rows[0]?.at(-1) ?? null };
   } catch (error) {
     if (error.status !== 400) throw error;
     const [{ detail = error.message, near = [] } = {}] = error.errors;
@@ -59,8 +58,8 @@ export const editMeasure = (cube, layout, before, done) => {
     note.classList.remove("refused");
     if (!formula.value.trim()) return note.replaceChildren("Use + \u2212 * / on the totals of measures. To calculate row by row, put columns inside sum(), as in sum(price * quantity).");
     try {
-      const { type, value, warning } = await askForTotal(cube, withMeasure(before ?? UNNAMED), before ?? UNNAMED, asked.signal);
-      return note.replaceChildren("Total: ", el("strong", {}, writerOf({ type, format: format.value })(value) || "empty"), warning && `. ${warning}`);
+      const { type, value } = await askForTotal(cube, withMeasure(before ?? UNNAMED), before ?? UNNAMED, asked.signal);
+      return note.replaceChildren("Total: ", el("strong", {}, writerOf({ type, format: format.value })(value) || "empty"));
     } catch (error) {
       if (error.name === "AbortError") return undefined;
       note.classList.add("refused");

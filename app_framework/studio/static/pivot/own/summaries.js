@@ -1,7 +1,6 @@
 // Summarizes a column without a typed formula. A summary is a measure of the model, or else an ordinary formula of the layout.
-import { aggregationOf, isChangedByRepetition } from "../model/aggregations.js";
-import { baseOf } from "../model/derived.js";
-import { TOKENS, namesIn, piecesOf, quoted, splitPer, unquoted } from "../model/formula.js";
+import { isChangedByRepetition } from "../model/aggregations.js";
+import { quoted } from "../model/formula.js";
 import { put, remove } from "../model/layout.js";
 
 /**
@@ -13,6 +12,7 @@ import { put, remove } from "../model/layout.js";
  * @property {boolean} has_own_order whether the model orders its values, as in S, M, L
  * @property {string | null} level the level with its values, which the list of fields may leave out
  * @property {string[]} per the levels whose members are the rows of its table, if it is a joined one
+ * @property {string} [each] the base table, for whose rows the values repeat, if a joined table has no such levels
  * @property {Record<string, string>} measures the measures of the model that aggregate it, by aggregation
  */
 
@@ -24,10 +24,11 @@ const CAPTION_MAX = 900; // a query takes names of 1,000 letters
 const listColumns = (cube) => (cube.open_columns ?? []).filter(({ family }) => family !== "array" && family !== "other");
 
 /** @param {Column} column */
-const writeFormula = ({ path, family, per }, kind) => {
+const writeFormula = ({ path, family, per, each }, kind) => {
   const name = path.map(quoted).join(".");
   const value = family === "boolean" && kind !== "count_distinct" ? `CAST(${name} AS INTEGER)` : name;
-  return per.length && isChangedByRepetition(kind) ? `${kind}(max(${value}) per ${per.map(quoted).join(", ")})` : `${kind}(${value})`;
+  if (!isChangedByRepetition(kind)) return `${kind}(${value})`;
+  return per.length ? `${kind}(max(${value}) per ${per.map(quoted).join(", ")})` : `${kind}(${value}${each ? ` each ${quoted(each)}` : ""})`;
 };
 
 // Returns the column behind a field or a summary, if it has one.
@@ -59,7 +60,7 @@ export const listSummaries = ({ family, has_own_order: hasOwnOrder }) => {
 /** @param {Column} column */
 const chooseName = (column, kind, fields) => {
   const caption = nameColumn(column, fields).replace(/[.,~"\s]+/g, " ").slice(-CAPTION_MAX).trim();
-  // Exports and dashboards lack the warning of the page, so the name carries it.
+  // Exports and dashboards do not show the formula, so the name says what it counts.
   const wanted = `${SUMMARIES[kind]} of ${caption}${isChangedByRepetition(kind) && column.path.length > 1 && !column.per.length ? " (repeated per row)" : ""}`;
   const taken = new Set([...fields.keys()].map((each) => each.toLowerCase()));
   let name = wanted;
@@ -82,35 +83,4 @@ export const addSummary = (layout, fields, column, kind, replaced) => {
   const next = put({ ...layout, define }, name, "values", replaced);
   if (replaced === null || replaced === name) return next;
   return remove({ ...next, sort: next.sort?.by === replaced ? { ...next.sort, by: name } : next.sort }, replaced);
-};
-
-/**
- * Returns the columns that an expression names. A bare name is that of the base table's column, if it has one.
- * @param {string} expression
- * @param {Column[]} columns
- */
-const findNamed = (expression, columns) => {
-  const tokens = expression.match(TOKENS) ?? [];
-  return tokens.flatMap((token, at) => {
-    if ([".", "("].includes(tokens[at + 1])) return [];
-    const table = tokens[at - 1] === "." ? unquoted(tokens[at - 2]) : undefined;
-    const same = columns.filter(({ path }) => path.at(-1) === unquoted(token));
-    return same.find(({ path }) => path.at(-2) === table) ?? same.find(({ path }) => path.length === 1) ?? same.slice(0, 1);
-  });
-};
-
-// Returns the reader's formulas behind some measures, whether a link or the model has them.
-const listOwnFormulas = (names, fields) => {
-  const own = [...fields.values()].filter(({ isOwn, formula }) => isOwn && formula).map(({ name }) => name);
-  const needed = new Set(names.filter((name) => own.includes(name)));
-  for (const name of needed) for (const used of namesIn(fields.get(name).formula, own)) needed.add(used);
-  return [...needed].map((name) => fields.get(name).formula);
-};
-
-// Returns the warning about the reader's sums, averages and counts that read only joined tables; an empty text if the table has none.
-export const describeRepeatedSums = (cube, { values }) => {
-  const formulas = listOwnFormulas(values.map(baseOf), cube.fields);
-  const sums = formulas.flatMap(piecesOf).map((piece) => splitPer(piece)?.inner ?? piece).filter((piece) => isChangedByRepetition(aggregationOf(piece))).map((piece) => findNamed(piece, listColumns(cube)));
-  const names = new Set(sums.filter((columns) => columns.every(({ path }) => path.length > 1)).flat().map(({ path }) => path.join(".")));
-  return names.size ? `This table counts ${[...names].join(" and ")} once for each row that refers to it, which changes sums, averages and counts. To count each row of a joined table once, use \u201cper\u201d with the level of its key, as in avg(max(column) per level).` : "";
 };

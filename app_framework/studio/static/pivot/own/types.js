@@ -1,6 +1,6 @@
 // The types of columns: the part of *Edit model* that corrects them, and their effect on the preview of a formula.
 import { el } from "../dom.js";
-import { TOKENS, isOverRows, piecesOf, splitPer, unquoted } from "../model/formula.js";
+import { TOKENS, isOverRows, piecesOf, splitEach, splitPer, unquoted } from "../model/formula.js";
 import { makeSelect } from "./structure.js";
 
 const CHOICES = { number: "Number", text: "Text", trimmed_text: "Trimmed text", date: "Date", year: "Year", unix_time: "Unix time" };
@@ -41,6 +41,7 @@ export const convertColumns = (formula, { conversions = [], open_columns: column
   return piecesOf(formula).map((piece) => {
     if (!conversions.length || !isOverRows(piece)) return piece;
     const per = splitPer(piece);
-    return per ? per.outer + per.inner.replace(PATHS, convert) + per.levels : piece.replace(PATHS, convert);
+    const [call, each] = splitEach(piece);
+    return per ? per.outer + per.inner.replace(PATHS, convert) + per.levels : call.replace(PATHS, convert) + each;
   }).join("");
 };

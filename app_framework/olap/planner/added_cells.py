@@ -1,0 +1,107 @@
+"""Running totals that would add up values which are known not to add up. It is pure."""
+
+from __future__ import annotations
+
+from app_framework.olap.model.additivity import Additivity
+from app_framework.olap.model.calculation import Ancestor, Cumulative, DateShift, Per, Rank
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    CubeModel,
+    FormulaMeasure,
+    Measure,
+    uses_of,
+)
+from app_framework.olap.model.dimension import Level
+from app_framework.olap.model.time_levels import is_date
+from app_framework.olap.planner.each_windows import counts_rows_again
+
+_DISTINCT_COUNTS = ("count_distinct", "approx_count_distinct")
+
+
+def explain_added_cells(model: CubeModel, measure: Measure) -> str:
+    """Return why a running total must say how it aggregates its cells; "" for all other measures."""
+    walk = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if not isinstance(walk, Cumulative) or walk.is_over_cells or counts_rows_again(walk, model.measures):
+        return ""
+    cause = _find_cause(model, walk)
+    if not cause:
+        return ""
+    return (
+        f"measure {measure.name!r} would add up the value of {walk.of!r} for each {walk.level.name!r}, but {cause}"
+        " If the sum of these values is meant, add `aggregate: sum`."
+    )
+
+
+def _find_cause(model: CubeModel, walk: Cumulative) -> str:
+    """Return the sentences about the first measure inside a running total that does not add up along its level."""
+    additivity = Additivity(model.measures)
+    # Each entry has a name, whether it may be a divisor, and whether the window is computed over its rows.
+    left = [(walk.of, False, walk.merged)]
+    seen = {*left}
+    while left:
+        name, is_divided, is_merged = left.pop()
+        measure = model.measures[name]
+        if additivity.adds_up(name, walk.level):
+            continue
+        if cause := _explain_part(model, measure, walk.level, is_divided=is_divided, is_merged=is_merged):
+            return cause
+        is_divided |= isinstance(measure, FormulaMeasure) and "/" in measure.text
+        is_merged |= _moves_window(measure, walk)
+        more = {(used, is_divided, is_merged) for used in uses_of(measure)} - seen
+        left += sorted(more)
+        seen |= more
+    return ""
+
+
+def _explain_part(model: CubeModel, measure: Measure, level: Level, *, is_divided: bool, is_merged: bool) -> str:
+    name = repr(model._find_owner(measure.name))
+    if isinstance(measure, AggregateMeasure):
+        if _is_repeated(model, measure, level):
+            return f"{name} has no level {level.name!r} and repeats one value. Run along a level that it has."
+        if measure.kind in _DISTINCT_COUNTS and not is_merged:
+            return (
+                f"{name} may count the same thing in several of them. To count it once, take `cumulative` of {name}"
+                " itself, and calculate with the result."
+            )
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if isinstance(step, Per) and not _is_per_slice(step, level):
+        return (
+            f"{name} may count the same member of `per` in several of them. To count it once, take `cumulative` of the"
+            " aggregation inside, and the `per` of the result."
+        )
+    if isinstance(step, Rank):
+        return (
+            f"{name} is a rank. For the rank of the running total, take `cumulative` of {step.of!r}, then its `rank`."
+        )
+    # Shares of one whole add up to 100 %, as in a Pareto chart.
+    if (
+        isinstance(step, Ancestor)
+        and (step.share or is_divided)
+        and all(level not in h.levels for h in step.hierarchies)
+    ):
+        kind = "parent_share" if measure.kind.startswith("parent") else "share"
+        return (
+            f"{name} has another whole for each, so the shares soon exceed 100 %. For the share of the running total,"
+            f" take `cumulative` of {step.of!r}, then its `{kind}`."
+        )
+    return ""
+
+
+def _is_repeated(model: CubeModel, measure: AggregateMeasure, level: Level) -> bool:
+    """Return whether `replication` repeats the value of a measure for each member of a level."""
+    foreign = (model._foreign_levels.get(application, ()) for application in measure.applications)
+    return level.full_name in measure.lacks and not level.derived and not any(level.full_name in own for own in foreign)
+
+
+def _is_per_slice(per: Per, level: Level) -> bool:
+    """Return whether a sum has each member in one cell of a slicing level. Nothing else adds up along such a level."""
+    return level.slicing and level in per.levels and per.aggregation.name in ("sum", "count")
+
+
+def _moves_window(measure: Measure, walk: Cumulative) -> bool:
+    """Return whether a measure is a shift by months, whose running total is the shift of a running total."""
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if not isinstance(step, DateShift) or not step.period or not step.period.months:
+        return False
+    return step.level == walk.level and is_date(walk.level) and not walk.counts_members
