@@ -111,7 +111,7 @@ def test_a_member_is_on_one_node(distribution: DistributionTestHelper) -> None:
     assert {word for word in ("'Oslo'", "a/sales", "b/sales") if word in str(refused.value)} == {
         "'Oslo'", "a/sales", "b/sales",
     }  # fmt: skip
-    assert world.query(["count"]).value == 2
+    assert world.query(["count"], unavailable="partial").value == 2
 
 
 def test_exactly_one_replica_serves_each_member(distribution: DistributionTestHelper) -> None:

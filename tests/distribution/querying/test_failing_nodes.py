@@ -150,7 +150,7 @@ def test_who_returns_and_does_not_fit_is_not_needed(
     a.add("sales", [{"region": "Bari", "revenue": 1}])
     a.start_distribution()
     assert "Bari" in str(a.refusal)
-    assert world.query(["revenue.sum"]).value == 7
+    assert world.query(["revenue.sum"], unavailable="partial").value == 7
     assert not world.nodes["a"].required
 
 

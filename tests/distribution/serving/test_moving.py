@@ -8,6 +8,7 @@ from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import QueryError
+from app_framework.olap.query import Unavailable
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
 REGIONS = {"app": ["region"]}
@@ -39,9 +40,9 @@ def add(distribution: DistributionTestHelper, node: DataNode, **revenues: int) -
     distribution.advance(0.3)
 
 
-def total(world: QueryNode) -> object:
+def total(world: QueryNode, unavailable: Unavailable = "fail") -> object:
     """The revenue of everything."""
-    return world.query(["revenue.sum"]).value
+    return world.query(["revenue.sum"], unavailable=unavailable).value
 
 
 def refusal(world: QueryNode, **where: str) -> str:
@@ -228,7 +229,7 @@ def test_a_refused_node_does_not_keep_others_from_deleting(
     a.add("sales", rows(Faro=16))
     distribution.data_node("c", {"sales": rows(Oslo=1, Faro=16)}, check=False)
     a.delete("sales", {"region": "Faro"})
-    assert total(world) == 15
+    assert total(world, "partial") == 15
 
 
 @pytest.mark.slow
@@ -261,7 +262,7 @@ def test_a_refused_node_does_not_take_the_place_of_a_required_one(
     assert "'a/sales'" in str(world.nodes["c"].refused)
     distribution.release(a)
     distribution.advance(3)
-    assert total(world) == 15
+    assert total(world, "partial") == 15
 
 
 @pytest.mark.slow
@@ -333,7 +334,7 @@ def test_the_newest_masks_are_confirmed_only_when_they_are_used(spare_engines: E
         add(distribution, b, Oslo=100)
         report = b.mask("region", ["Rome"])
         assert "member 'Oslo'" in report.failures["world@world"]
-        assert total(world) == 7
+        assert total(world, "partial") == 7
         a.delete("sales", {"region": "Oslo"}, wait=False)
         distribution.advance(1)
         assert total(world) == 102
@@ -350,7 +351,7 @@ def test_masked_members_may_be_among_those_that_cannot_be_read(spare_engines: En
         report = b.mask("region", ["Rome"])
         assert "may be on 'a/sales'" in report.failures["world@world"]
         assert "concealed-hierarchies" in report.failures["world@world"]
-        assert total(world) == 31
+        assert total(world, "partial") == 31
         a.delete("sales", {"region": "Faro"}, wait=False)
         distribution.advance(2)
         assert total(world) == 29
