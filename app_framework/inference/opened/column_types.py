@@ -17,6 +17,7 @@ from app_framework.database.files.settings import RECOGNISED
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import Table, TableSchema
+from app_framework.database.versions.history import LIST_VIEWED_TABLES, present_rows
 from app_framework.errors import near_matches
 from app_framework.inference.column_words import COUNTS, TOTALS, has_word
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
@@ -45,18 +46,24 @@ _TOKEN = re.compile(
 
 
 class ConvertingReader:
-    """A reader for which columns have their corrected types."""
+    """A reader for which columns have their corrected types, and each table has a `rowid`, which samples need."""
 
     def __init__(self, reader: Reader, conversions: Mapping[ColumnKey, Conversion], database: Database) -> None:
         self._reader = reader
-        replaced: dict[str, list[str]] = {}
-        for (table, column), conversion in conversions.items():
-            replaced.setdefault(table, []).append(f"{conversion.write(quote(column))} AS {quote(column)}")
+        behind_views = {str(name) for (name,) in reader.rows(LIST_VIEWED_TABLES)} & database.tables.keys()
         views = []
-        for table, columns in replaced.items():
-            has_own_rowid = "rowid" in map(str.casefold, database.tables[table].columns)
-            values = f"* REPLACE ({', '.join(columns)}){'' if has_own_rowid else ', rowid'}"  # samples need it
-            views.append(f"{quote(table)} AS NOT MATERIALIZED (SELECT {values} FROM main.{quote(table)})")
+        for name in sorted({*behind_views, *(table for table, _ in conversions)}):
+            table = database.tables[name]
+            values = [
+                f"{conversions[name, column].write(quote(column))} AS {quote(column)}"
+                if (name, column) in conversions
+                else quote(column)
+                for column in table.columns
+            ]
+            if "rowid" not in map(str.casefold, table.columns):
+                values.append("rowid")
+            stored = present_rows(table) if name in behind_views else f"main.{quote(name)}"
+            views.append(f"{quote(name)} AS NOT MATERIALIZED (SELECT {', '.join(values)} FROM {stored})")
         self._views = ", ".join(views)
 
     def rows(self, sql: str, parameters: Sequence[object] = (), rows_max: int | None = None) -> list[Row]:

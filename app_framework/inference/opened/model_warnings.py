@@ -16,6 +16,7 @@ from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.reading.file_sets import SHEET_COLUMN
+from app_framework.database.versions.history import DataView
 from app_framework.inference.currencies import JoinedColumns
 from app_framework.inference.files.file_comparison import FileComparison
 from app_framework.inference.files.file_groups import split_sheet
@@ -92,7 +93,10 @@ class WarningFinder:
         """
 
         def check(cursor: Cursor) -> list[ModelWarning]:
-            return self._database.read(cursor, lambda view: [*self._check(cursor, model, view.sources, inferred)])
+            def read(view: DataView) -> list[ModelWarning]:
+                return [*self._check(ConvertingReader(cursor, {}, self._database), model, view.sources, inferred)]
+
+            return self._database.read(cursor, read)
 
         own = {join.table.name for join in model.joins.joins.values()}
         others = {*in_cubes} - own
