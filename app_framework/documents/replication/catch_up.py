@@ -16,6 +16,8 @@ REPORT_S = 10.0
 """The time in which a replica has to report its changes, although its node is active."""
 CATCH_UP_S = 60.0
 """The time in which these changes have to arrive."""
+SERVING_S = 10.0
+"""The time for which a request waits for changes that its replica is known to lack. A lost pull is repeated by then."""
 LOOK_S = 0.25
 """The longest time between two looks at a condition of which no commit notifies."""
 
@@ -43,8 +45,34 @@ async def _catch_up_with(databases: DocumentDatabases, database: DocumentDatabas
         if node not in databases.other_nodes() or loop.time() > deadline_s:
             return False
         await asyncio.sleep(LOOK_S)
+    return await _wait_for_changes(databases, database, node, theirs, CATCH_UP_S)
+
+
+async def catch_up_before_serving(databases: DocumentDatabases, database: DocumentDatabase) -> None:
+    """Fetch the changes of the responding members, if nodes have left or returned since the last time.
+
+    Other members may have acknowledged writes meanwhile. Without them, this replica would return old documents, and
+    accept conditions that no longer hold. A member that does not report at once is left out, as in a partition.
+    """
+    view = databases.view_number
+    if database.compared_view == view:
+        return
+
+    async def compare(node: str) -> None:
+        if (theirs := await databases._known_on(node, database.record)) is not None:
+            await _wait_for_changes(databases, database, node, theirs, SERVING_S)
+
+    members, inactive = databases.working_nodes(database.name)
+    await asyncio.gather(*(compare(node) for node in members if node != database.node and node not in inactive))
+    database.compared_view = max(database.compared_view, view)
+
+
+async def _wait_for_changes(
+    databases: DocumentDatabases, database: DocumentDatabase, node: str, theirs: ChangeVector, timeout_s: float
+) -> bool:
+    loop = asyncio.get_running_loop()
     _pull_now(databases, database, node)
-    deadline_s = loop.time() + CATCH_UP_S
+    deadline_s = loop.time() + timeout_s
     with watch_commits(database) as committed:
         while not database.file.known.covers(theirs):
             is_stuck = database.file.is_closed or database.storage_error or node not in databases.other_nodes()
