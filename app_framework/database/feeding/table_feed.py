@@ -138,8 +138,8 @@ class TableFeed(ABC):
             return
         age_s = max(0.0, clock.now().timestamp() - stored_ns / 1e9) if (stored_ns := receipts[-1].changed_ns) else 0.0
         self.state.current_s = clock.monotonic_s() - age_s
-        if self._is_polled and age_s > self._every_s:
-            self._ready.clear()  # the start waits, so that the first result is current or has a warning
+        if self._is_polled:
+            self._ready.clear()  # the start waits, so that the first result has the present rows of the source
         self._set_deadline(max(self._stall_timeout_s - age_s, FIRST_COPY_S if self._is_polled else GRACE_S))
 
     async def stop(self) -> None:

@@ -160,3 +160,17 @@ def test_a_worker_of_uvicorn_takes_no_requests_before_its_copy(
         gate.close()
         until(lambda: "startup complete" in log.read_text())
         assert httpx.post(f"{url}/cubes/shop/query", json={"measures": ["sold"]}, timeout=30).json()["rows"] == [[34]]
+
+
+@pytest.mark.slow
+def test_a_restart_within_the_interval_serves_the_present_rows(source: Source, tmp_path: Path) -> None:
+    source.run(PLAIN)
+    query = "select * from orders where (select pg_sleep(0.3)::text) = ''"
+    application = copying(source.address, query).properties(
+        {"database.path": str(tmp_path / "rows.db"), "database.tables.orders.source.every": "1h"}
+    )
+    with application.run() as context:
+        assert rows(context, "SELECT count(*) FROM orders") == [(34,)]
+    source.run("DELETE FROM orders")
+    with application.run() as context:
+        assert rows(context, "SELECT count(*) FROM orders") == [(0,)]
