@@ -5,6 +5,7 @@ import errno
 import os
 from contextlib import contextmanager
 
+import duckdb
 import pytest
 from fastapi.testclient import TestClient
 
@@ -15,6 +16,7 @@ from app_framework.database.errors import StorageUnavailableError
 from app_framework.feeds.autoconfigure import FeedsAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.web.serving.hosts import find_host
+from tests.database.commits.full_disk import full_disk
 
 RUNNER = ContextRunner([DatabaseAutoConfiguration])
 SETTINGS = "database: {threads: 1, tables: {sales: {source: {csv: sales.csv}}}}\n"
@@ -130,3 +132,15 @@ def test_tests_leave_no_rows_unless_they_name_a_folder(runner, tmp_path, monkeyp
     assert not [*tmp_path.rglob("*.duckdb")]
     with project.properties({"app.data-dir": str(tmp_path / "named")}).run():
         assert (tmp_path / "named" / "tables.duckdb").exists()
+
+
+@pytest.mark.slow
+def test_a_first_start_on_a_full_disk_asks_for_space_and_succeeds_with_it(runner, tmp_path):
+    duckdb.sql(f"COPY (SELECT uuid() AS id FROM range(700_000)) TO '{tmp_path / 'sales.parquet'}'")
+    (tmp_path / "application.yml").write_text(SETTINGS.replace("csv", "parquet"))
+    with full_disk():
+        failure = runner.fails()
+    assert "is full" in failure.description
+    assert failure.action.startswith("Free up space")
+    with runner.run() as context:
+        assert context[Database].query("SELECT count(*) FROM sales") == [(700_000,)]

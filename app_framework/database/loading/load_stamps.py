@@ -33,6 +33,7 @@ class LoadStamp:
     types: str  # the digest of the declared types
     files: str  # the digest of the times at which the files were changed. Unlike their mtime, no copy preserves them
     checked_ms: int = field(compare=False)  # a time at which the table had the rows of the source
+    keep: str = ""  # the `keep` that may have deleted rows since the load
 
     @classmethod
     def of(
@@ -44,6 +45,7 @@ class LoadStamp:
             hash_document({name: kind.sql for name, kind in types.items()}),
             hash_document([file.path.stat().st_ctime_ns for file in files if file.remote is None]),
             now_ms,
+            table._keep,
         )
 
 
