@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from app_framework.boot import ApplicationContext
+from app_framework.database import Database
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
@@ -210,3 +211,16 @@ def test_a_name_in_the_model_is_no_markup(tmp_path: Path) -> None:
         page = client.get("/studio/cubes/sales").text
         assert "<b>" not in page
         assert "&lt;b&gt;" in page
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", [":memory:", "sales.duckdb"])
+def test_the_pivot_says_when_branches_end_with_the_process(tmp_path: Path, path: str) -> None:
+    (tmp_path / "sales.csv").write_text(ROWS)
+    (tmp_path / "application.yml").write_text(MODEL)
+    runner = ContextRunner(AUTO).directory(tmp_path).properties({"server.enabled": False, "database.path": path})
+    note = "Branches end with this process"
+    with runner.run() as context, Client(context) as client:
+        assert note not in client.get("/studio/cubes/sales").text
+        context[Database].create_branch("plan").result()
+        assert (note in client.get("/studio/cubes/sales").text) == (path == ":memory:")
