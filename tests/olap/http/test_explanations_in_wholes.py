@@ -39,7 +39,7 @@ schemas:
 """
 NO_REST = {"members": 0, "change": 0}
 MONTHS = {"from": {"month": 1}, "to": {"month": 2}}
-DAYS = {"from": {"date": {"to": "2025-01-31"}}, "to": {"date": {"from": "2025-02-01"}}}
+DAYS = {"from": {"date": {"to": "2025-02-05"}}, "to": {"date": {"from": "2025-02-06"}}}  # they cut a month
 
 
 @pytest.fixture(scope="module")
