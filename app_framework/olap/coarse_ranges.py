@@ -121,6 +121,11 @@ def _read_days(bounds: Between, level: Level) -> tuple[date | None, date | None]
         low, high = (None if end is None else datetime.fromisoformat(str(end)) for end in (bounds.low, bounds.high))
     except ValueError:  # the planner reports it
         return None
+    # Programs write the ends of the calendar where they mean no bound.
+    if low == datetime.min and not bounds.above:
+        low = None
+    if str(bounds.high) == date.max.isoformat() and not bounds.below:
+        high = None
     if any(end.tzinfo or end.time() != time() or not FIRST_DAY <= end.date() <= LAST_DAY for end in (low, high) if end):
         return None
     # Among timestamps, a bare day is the whole day, and a midnight only its beginning.

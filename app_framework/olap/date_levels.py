@@ -224,12 +224,13 @@ class DateLevels:
 
         There are none if every fact table has the date itself, because a range of dates is the fastest filter.
         """
-        aggregates = (measure for measure in self.model.measures.values() if isinstance(measure, AggregateMeasure))
+        aggregates = [measure for measure in self.model.measures.values() if isinstance(measure, AggregateMeasure)]
         if not any(finest.levels[-1].full_name in measure.lacks for measure in aggregates):
             return
         for hierarchy in self.model.hierarchies:
             for level in hierarchy.levels:
-                if level.derived or self._find_for(level) != finest:
+                days = None if level.derived else self._find_for(level)
+                if days != finest and (hierarchy.slicing or not self._has_days_of(days, finest, aggregates)):
                     continue
                 if own := self._as_dates(level):
                     yield own
@@ -246,6 +247,17 @@ class DateLevels:
         """Return the unit that each member of a level of dates or times stands for; "" for other levels."""
         own = self._as_dates(level)
         return own.unit if own else ""
+
+    def _has_days_of(self, days: DayLevels | None, times: DayLevels, aggregates: Sequence[AggregateMeasure]) -> bool:
+        """Return whether a level has the dates of a level of timestamps, in every fact table that has these."""
+        if days is None or days.parts or times.parts or days.unit != "day" or times.unit != "day":
+            return False
+        (day,), (moment,) = days.levels, times.levels
+        if day.type.family != "date" or moment.type.family == "date" or moment.slicing:
+            return False
+        if any(day.full_name in one.lacks and moment.full_name not in one.lacks for one in aggregates):
+            return False
+        return self._read_date(day) == self._read_date(moment) != ""
 
     def _find_for(self, level: Level) -> DayLevels | None:
         own = self._as_dates(level)

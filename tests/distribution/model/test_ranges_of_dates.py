@@ -2,7 +2,7 @@
 
 import csv
 import random
-from datetime import date, timedelta
+from datetime import date, datetime, timedelta
 
 import pytest
 
@@ -92,3 +92,31 @@ def test_a_range_filters_the_budget_of_another_node():
         assert ask({"from": "2025-01-01", "to": "2025-02-28"}) == [(700, 700, 0)]
         assert ask({"from": "2025-02-01"}) == [(549, 800, -251)]
         assert ask({"from": "2025-01-01", "to": "2025-02-27"}) == [(700, None, None)]
+
+
+@pytest.mark.promise
+def test_a_range_of_timestamps_filters_the_budget_also_beside_a_level_of_dates():
+    months = {"year": "year(ts)", "month": "month(ts)"}
+
+    def write_model(name, levels, amounts):
+        rows = [{"ts": datetime.fromisoformat(time), "amount": amount} for time, amount in amounts.items()]
+        dimensions = {"Time": {"levels": levels}}
+        return {"rows": {name: rows}, "dimensions": dimensions, "measures": {name: {"sum": "amount"}}, "derive": False}
+
+    times = {**months, "date": "cast(ts as date)", "ts": "ts"}
+    sold = write_model("sold", times, {"2025-01-10T08:00": 160, "2025-02-28T16:40": 540, "2025-03-01T00:00": 9})
+    target = write_model("target", months, {"2025-01-01": 200, "2025-02-01": 500, "2026-03-01": 300})
+    with DistributionTestHelper() as nodes:
+        nodes.data_node("a", application="selling", **sold)
+        nodes.data_node("b", application="planning", **target)
+        world = nodes.query_node("world", {"selling": [], "planning": []})
+
+        def ask(bounds):
+            return world.ask(CubeQuery(["sold", "target"], where={"ts": bounds})).cells.rows
+
+        assert ask({"from": "2025-01-01", "to": "2025-02-28"}) == [(700, 700)]
+        assert ask({"relative": "2025-01-01 to 2025-02-28"}) == [(700, 700)]
+        assert ask({"from": "0001-01-01", "below": "2025-03-01T00:00:00"}) == [(700, 700)]
+        assert ask({"above": "2025-01-31", "to": "9999-12-31"}) == [(549, 800)]
+        assert ask({"from": "2025-01-01", "to": "2025-02-28T00:00:00"}) == [(160, None)]
+        assert ask({"from": "2025-01-01", "to": "2025-02-27"}) == [(160, None)]
