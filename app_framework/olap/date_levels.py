@@ -87,11 +87,13 @@ class DayLevels:
         return first.names[::-1]
 
     def serves_better(self, finest: DayLevels, measures: Sequence[Measure]) -> bool:
-        """Return whether a filter on these levels, instead of finer ones, gives a measure values and changes no other.
-
-        A measure tells the two apart if it ignores only one of them, or looks back along a level above these.
-        """
+        """Return whether a filter on these levels, instead of finer ones, gives a measure values and changes no other."""
         day = finest.levels[-1].full_name
+        is_lacked = any(isinstance(measure, AggregateMeasure) and day in measure.lacks for measure in measures)
+        return is_lacked and self.is_alike(finest, measures)
+
+    def is_alike(self, finest: DayLevels, measures: Sequence[Measure]) -> bool:
+        """Return whether no measure ignores only these levels or only the finer ones, or looks back above these."""
         for measure in measures:
             step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
             ignored: frozenset[str] = getattr(step, "ignored", frozenset())
@@ -99,7 +101,7 @@ class DayLevels:
                 return False
             if isinstance(step, Closing | Cumulative | DateShift | Shift) and is_above(step.level, self.levels[-1]):
                 return False
-        return any(isinstance(measure, AggregateMeasure) and day in measure.lacks for measure in measures)
+        return True
 
     def filter_days(self, first: date, last: date) -> Between | AtPath:
         """Return the filter that keeps the days from `first` to `last`, which are whole units."""
@@ -209,6 +211,20 @@ class DateLevels:
         )
         # A path ends as early as it can, so it is never finer than a level of dates with its unit.
         return max(exact, key=lambda levels: (_rank_unit(levels), bool(levels.parts)), default=finest)
+
+    def find_named(self, name: str, first: date, last: date) -> DayLevels | None:
+        """Return the parts of a date down to a level, if some days are whole members of that level."""
+        named = self.model.find_levels(name)
+        path = self._as_path(self.model.hierarchy_of(named[0]), named[0]) if len(named) == 1 else None
+        if path is None or named[0] not in path.levels:
+            return None
+        if not (self.read_part(named[0]) or ("", ""))[1]:
+            return None  # a stored year may be a fiscal one, with other days
+        end = path.levels.index(named[0]) + 1
+        unit = path.parts[end - 1][1]
+        if unit not in _UNITS or (span_of(first, unit)[0], span_of(last, unit)[1]) != (first, last):
+            return None
+        return DayLevels(path.levels[:end], unit, path.parts[:end])
 
     def read_members(self, members: PeriodMembers, finest: DayLevels) -> DayLevels:
         """Return the levels with the members that a calendar has shown for a period, or `finest` if it cuts one."""
