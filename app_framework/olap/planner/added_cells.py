@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from app_framework.olap.model.additivity import Additivity
 from app_framework.olap.model.calculation import Ancestor, Cumulative, DateShift, Per, Rank
 from app_framework.olap.model.cube_model import (
@@ -12,19 +14,19 @@ from app_framework.olap.model.cube_model import (
     Measure,
     uses_of,
 )
-from app_framework.olap.model.dimension import Level
+from app_framework.olap.model.dimension import Level, place_of
 from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.planner.each_windows import counts_rows_again
 
 _DISTINCT_COUNTS = ("count_distinct", "approx_count_distinct")
 
 
-def explain_added_cells(model: CubeModel, measure: Measure) -> str:
-    """Return why a running total must say how it aggregates its cells; "" for all other measures."""
+def explain_added_cells(model: CubeModel, measure: Measure, shown: Sequence[Level] = ()) -> str:
+    """Return why a running total must say how it aggregates cells with some levels; "" for all other measures."""
     walk = measure.calculation if isinstance(measure, CalculatedMeasure) else None
     if not isinstance(walk, Cumulative) or walk.is_over_cells or counts_rows_again(walk, model.measures):
         return ""
-    cause = _find_cause(model, walk)
+    cause = _find_cause(model, walk, shown)
     if not cause:
         return ""
     return (
@@ -33,7 +35,7 @@ def explain_added_cells(model: CubeModel, measure: Measure) -> str:
     )
 
 
-def _find_cause(model: CubeModel, walk: Cumulative) -> str:
+def _find_cause(model: CubeModel, walk: Cumulative, shown: Sequence[Level]) -> str:
     """Return the sentences about the first measure inside a running total that does not add up along its level."""
     additivity = Additivity(model.measures)
     # Each entry has a name, whether it may be a divisor, and whether the window is computed over its rows.
@@ -45,6 +47,8 @@ def _find_cause(model: CubeModel, walk: Cumulative) -> str:
         if additivity.adds_up(name, walk.level):
             continue
         if cause := _explain_part(model, measure, walk.level, is_divided=is_divided, is_merged=is_merged):
+            return cause
+        if cause := _explain_parents(measure, walk, shown, is_divided=is_divided):
             return cause
         is_divided |= isinstance(measure, FormulaMeasure) and "/" in measure.text
         is_merged |= _moves_window(measure, walk)
@@ -86,6 +90,23 @@ def _explain_part(model: CubeModel, measure: Measure, level: Level, *, is_divide
             f" take `cumulative` of {step.of!r}, then its `{kind}`."
         )
     return ""
+
+
+def _explain_parents(measure: Measure, walk: Cumulative, shown: Sequence[Level], *, is_divided: bool) -> str:
+    """Return the sentences about shares of a parent, if a running total continues from one parent to the next."""
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if not isinstance(step, Ancestor) or not step.parent or not (step.share or is_divided):
+        return ""
+    top = walk.partition.ordinal if walk.partition else -1
+    own = (level for level in shown if place_of(level) == place_of(walk.level))
+    crossed = [level for level in own if top < level.ordinal < walk.level.ordinal]
+    if not crossed:
+        return ""
+    parent = max(crossed, key=lambda level: level.ordinal).name
+    return (
+        f"{measure.name!r} has another whole for each {parent!r}, so the shares soon exceed 100 %. To stay within one"
+        f" whole, add `partition: {parent}`."
+    )
 
 
 def _is_repeated(model: CubeModel, measure: AggregateMeasure, level: Level) -> bool:
