@@ -122,7 +122,7 @@ def _read_days(bounds: Between, level: Level) -> tuple[date | None, date | None]
     except ValueError:  # the planner reports it
         return None
     # Programs write the ends of the calendar where they mean no bound.
-    if low == datetime.min and not bounds.above:
+    if str(bounds.low) == date.min.isoformat() and not bounds.above:
         low = None
     if str(bounds.high) == date.max.isoformat() and not bounds.below:
         high = None

@@ -87,7 +87,7 @@ class DayLevels:
         return first.names[::-1]
 
     def serves_better(self, finest: DayLevels, measures: Sequence[Measure]) -> bool:
-        """Return whether a filter on these levels, instead of finer ones, gives a measure values and changes no other."""
+        """Return whether filtering these levels, instead of finer ones, gives a measure values and changes no other."""
         day = finest.levels[-1].full_name
         is_lacked = any(isinstance(measure, AggregateMeasure) and day in measure.lacks for measure in measures)
         return is_lacked and self.is_alike(finest, measures)
