@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from app_framework.olap.model.additivity import Additivity
+from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import Ancestor, Cumulative, DateShift, Per, Rank
 from app_framework.olap.model.cube_model import (
     AggregateMeasure,
@@ -12,9 +13,11 @@ from app_framework.olap.model.cube_model import (
     CubeModel,
     FormulaMeasure,
     Measure,
+    built_on,
     uses_of,
 )
 from app_framework.olap.model.dimension import Level, place_of
+from app_framework.olap.model.merged_windows import is_of_rows
 from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.planner.each_windows import counts_rows_again
 
@@ -33,6 +36,16 @@ def explain_added_cells(model: CubeModel, measure: Measure, shown: Sequence[Leve
         f"measure {measure.name!r} would add up the value of {walk.of!r} for each {walk.level.name!r}, but {cause}"
         " If the sum of these values is meant, add `aggregate: sum`."
     )
+
+
+def list_refused_levels(model: CubeModel, name: str, levels: Sequence[Level]) -> list[Level]:
+    """Return those of some levels along which a running total of a measure is refused without `aggregate`."""
+    if all(map(is_of_rows, built_on([name], model.measures))):
+        return []
+    walks = (Cumulative(name, level, SUM) for level in levels)
+    return [
+        walk.level for walk in walks if not counts_rows_again(walk, model.measures) and _find_cause(model, walk, ())
+    ]
 
 
 def _find_cause(model: CubeModel, walk: Cumulative, shown: Sequence[Level]) -> str:

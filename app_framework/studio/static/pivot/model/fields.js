@@ -54,7 +54,7 @@ const findSums = (fields) => {
   for (let found = measures.filter(isNew); found.length; found = measures.filter(isNew)) for (const measure of found) Object.assign(measure, { additive: true, except: inherit(measure, "except") });
   // A formula of the page has the fact tables of the measures in it, which may be defined after it.
   const own = measures.filter(({ definition }) => definition);
-  for (const measure of own.flatMap(() => own)) Object.assign(measure, { lacks: inherit(measure, "lacks"), parts: inherit(measure, "parts") });
+  for (const measure of own.flatMap(() => own)) Object.assign(measure, { lacks: inherit(measure, "lacks"), parts: inherit(measure, "parts"), no_running: inherit(measure, "no_running") });
 };
 
 const spellingsOf = ({ name, id }) => [name, `${id}.${name.split(".").at(-1)}`];
@@ -72,6 +72,9 @@ export const addsUp = (measure, level, fields) => Boolean(measure.additive) && !
 
 // Whether all fact tables behind a measure have a level.
 export const hasLevel = (measure, level, fields) => !isAmong(level, measure.lacks ?? [], fields);
+
+// Whether the node computes a running total of a measure along a level. It refuses those of shares and ranks.
+export const runsAlong = (measure, level, fields) => !isAmong(level, measure.no_running ?? [], fields);
 
 // Whether a fact table behind a measure lacks a level of time, as a monthly budget lacks days.
 export const lacksDays = (measure, fields) => Boolean(measure.lacks?.some((name) => fields.get(name)?.date));

@@ -1,7 +1,7 @@
 // The values that the menu of a measure offers to add, such as its share or its running total.
 import { BRANCH, MASTER, showsBranches } from "../model/branches.js";
 import { ALONG, OF_ARRAYS, SHARES, baseOf, hierarchiesOf, isTime } from "../model/derived.js";
-import { hasLevel } from "../model/fields.js";
+import { hasLevel, runsAlong } from "../model/fields.js";
 import { isNumeric } from "../model/format.js";
 import { periodOf } from "../period/in_layout.js";
 import { dateOf } from "../period/period.js";
@@ -16,7 +16,8 @@ const alongTime = (base, layout, cube) => {
   // A monthly budget has no days. It runs along the finest level of their hierarchy that it has.
   const own = days && !has(days) && [...fields.values()].filter((level) => level.id === days.id && !level.definition).findLast(has);
   const levelOf = (kind) => [kind === "running" && shown && !(days && shown.date === date.name) ? shown : days, kind !== "week" && own].find(has);
-  return Object.keys(ALONG).filter(levelOf).map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${levelOf(kind).name}`]);
+  const isComputed = (kind) => kind === "closing" || runsAlong(fields.get(base), levelOf(kind), fields);
+  return Object.keys(ALONG).filter(levelOf).filter(isComputed).map((kind) => [`Add ${ALONG[kind][0]}`, `${base}~${kind}:${levelOf(kind).name}`]);
 };
 
 // A total runs along time. It would not accumulate in a table without times, or in one that ranks them by a value.
