@@ -11,9 +11,10 @@ from math import isfinite
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.text.relative_period import PeriodMembers, span_of
-from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
+from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure
+from app_framework.olap.model.dimension import read_by
 from app_framework.olap.model.time_levels import is_above
 from app_framework.olap.query import AtPath, Between
 
@@ -90,7 +91,7 @@ class DayLevels:
         """Return whether filtering these levels, instead of finer ones, gives a measure values and changes no other."""
         day = finest.levels[-1].full_name
         is_lacked = any(isinstance(measure, AggregateMeasure) and day in measure.lacks for measure in measures)
-        return is_lacked and self.is_alike(finest, measures)
+        return is_lacked and self.is_alike(finest, measures) and not _is_fixed([*self.levels, *finest.levels], measures)
 
     def is_alike(self, finest: DayLevels, measures: Sequence[Measure]) -> bool:
         """Return whether no measure ignores only these levels or only the finer ones, or looks back above these."""
@@ -356,3 +357,11 @@ class DateLevels:
 
 def _rank_unit(levels: DayLevels) -> int:
     return _UNITS.index(levels.unit)
+
+
+def _is_fixed(levels: Sequence[Level], measures: Sequence[Measure]) -> bool:
+    """Return whether an `at` names one of some levels. It would replace a filter on that level, and obey the others."""
+    steps = (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
+    conditions = (condition for step in steps if isinstance(step, At) for condition in step.conditions)
+    named = {level.full_name for condition in conditions for level in read_by(condition)}
+    return any(level.full_name in named for level in levels)

@@ -62,6 +62,17 @@ def test_whole_periods_have_a_budget_and_cut_ones_have_no_variance(node, folder,
         assert found == [{(): expected}] * 3, (where, group)
 
 
+@pytest.mark.parametrize("members", [{"year": 2024}, {"date": "2024-01-15"}])
+def test_a_budget_in_the_query_does_not_change_a_fixed_member(node, members):
+    asked = {
+        "define": {"fixed": {"at": "sold", "members": members}},
+        "where": {"date": {"from": "2025-01-01", "to": "2025-12-31"}},
+    }
+    cube = node[Manager].cube("a")
+    alone, beside = (cube.query_sync(CubeQuery(names, **asked)) for names in (["fixed"], ["fixed", "target"]))
+    assert beside.rows[0][0] == alone.rows[0][0]
+
+
 def test_a_range_is_not_reported_as_a_relative_period(node):
     query = CubeQuery(["target"], where={"date": {"from": "2025-01-01", "to": "2025-02-28"}})
     cells = node[Manager].cube("a").query_sync(query)

@@ -152,7 +152,7 @@ def test_a_transaction_arrives_in_one_version(bank: Source) -> None:
     with run_bank(describe_bank(bank.address, every="1h")) as context:
         before = context[Database].version
         bank.run(TRANSFER.format(1))
-        until(lambda: read_sum(context, "checking") == 999)
+        until(lambda: read_sum(context, "checking") == 999 and context[Database].version > before)
         assert (read_sum(context, "savings"), context[Database].version) == (1_001, before + 1)
 
 
