@@ -15,6 +15,7 @@ from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames
 from app_framework.inference.main_date import guess_main_date
 from app_framework.inference.main_table import choose_main_table
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
+from app_framework.inference.opened.column_types import ConvertingReader
 from app_framework.inference.opened.conversions import Conversion
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import (
@@ -93,7 +94,8 @@ async def infer_with_declarations(
             return roles
         return roles.with_levels({*table.key, *referring, *known.levels}).with_categories(known.orders)
 
-    def infer(reader: Reader) -> InferredApplication:
+    def infer(cursor: Reader) -> InferredApplication:
+        reader = ConvertingReader(cursor, {}, database)
         known = {table.name: given.get(table.name) or read_file_declarations(table) for table in tables}
         roles = [find_roles(reader, table, known[table.name]) for table in tables]
         references = find_references(reader, roles, declared, {table.name: table.key for table in tables})
