@@ -356,10 +356,10 @@ def test_it_judges_parts_as_the_start_does(stored, configure, check, installed, 
             assert expected in caplog.text
 
 
-def test_it_warns_about_a_sum_that_a_join_repeats(stored, configure, check):
+def test_it_refuses_a_sum_that_a_join_repeats(stored, configure, check):
     configure("plan.amount", database={"references": ["sales.id -> plan.id"]}, sales=SALES, plan=PLAN)
     code, output = check()
-    assert (code, "add `each: plan`" in output) == (0, True), output
+    assert (code, "add `each: plan`" in output) == (1, True), output
 
 
 def test_parts_need_no_further_starter(stored, configure, check, runner):

@@ -61,7 +61,7 @@ schemas:
           avg_disc: {avg: l_discount}
           count_order: {count: "*"}
           saved: {sum: l_extendedprice * l_discount}
-          high: {sum: "case when o_orderpriority in ('1-URGENT', '2-HIGH') then 1 else 0 end"}
+          high: {sum: "case when o_orderpriority in ('1-URGENT', '2-HIGH') then 1 else 0 end", each: lineitem}
           low: {formula: count_order - high}
 """
 

@@ -73,11 +73,11 @@ def test_whole_months_are_compared_with_their_budget(page, url):
     assert pivot.rows[-1] == ["February", "25", "85", "-60", "-70.6%", "0", "-15", "15", "100.0%"]
 
 
-def test_a_comparison_with_some_days_leaves_the_budget_out(page, url):
+def test_this_month_is_compared_with_the_budget_of_the_whole_previous_one(page, url):
     period = {"range": "this month as of latest data", "compare": "previous"}
     pivot = Pivot(page, url, "shop").open(rows=["family"], values=["variance"], period=period)
-    assert pivot.rows[-1] == ["food", "-5", "", "", ""]
-    expect(page.get_by_test_id("hints")).to_contain_text("has no level 'date'")
+    assert pivot.rows[-1] == ["food", "-5", "-5", "0", "0.0%"]
+    expect(page.get_by_text("has no level")).to_have_count(0)
 
 
 def test_the_overview_of_some_days_shows_the_sales(page, url):

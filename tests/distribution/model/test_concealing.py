@@ -180,13 +180,14 @@ def test_what_one_data_cube_conceals_the_application_lacks(distribution: Distrib
 
 
 def test_a_concealed_distributing_level_keeps_a_data_cube_out(distribution: DistributionTestHelper) -> None:
-    """The refusal names level, query cube and node, and the rest answers."""
+    """The refusal names level, query cube and node, and the rest answers only a query for a partial result."""
     distribution.data_node("a", {"sales": ROWS[:1]})
     world = distribution.query_node("world", {"app": ["region"]})
     b = distribution.data_node("b", {"sales": ROWS[1:]}, concealed_hierarchies=["region"], check=False)
     assert b.refusal is not None
     assert all(word in b.refusal for word in ("'region'", "'world'", "'b'"))
-    assert world.query(["count"]).value == 1
+    assert "node b is refused" in str(world.error(["count"]))
+    assert world.query(["count"], unavailable="partial").value == 1
     assert b.distributed.refusals == {"world@world": b.refusal}
 
 

@@ -81,7 +81,9 @@ class EveryKeyCheck:
         comparison.compare(reader)
         self.faults += [f"{name}: {fault}" for fault in comparison.faults]
         self.faults += [f"{name}: {output} refuses {request}: {text}" for output, request, text in comparison.refused]
-        self.faults += [f"{name}: {output} has no hints" for output, _, found in comparison.answers if not found.hints]
+        if "beside" in measures or "licence" in levels:  # only parts and bridges cause hints
+            unhinted = (output for output, _, found in comparison.answers if not found.hints)
+            self.faults += [f"{name}: {output} has no hints" for output in unhinted]
 
     def _check_proofs(self, reader, measures):
         comparison = Comparison("")

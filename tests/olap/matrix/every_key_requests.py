@@ -64,9 +64,11 @@ def list_hinted_requests(measures, levels, turn):
         change = {"measure": "beside", **MONTHS, "levels": ["into"]}
     else:
         query = {"measures": ["shipped", "so_far"], "levels": ["driver", "year", "month"]}
+        query |= {"where": where} if "licence" in levels else {}
         change = {"measure": "shipped", **MONTHS, "levels": ["service"], "where": where}
     for name in list_outputs("cells")[turn::2]:
-        yield name, query
+        if "where" not in query or "/sql" not in name:  # SQL has no `not` that keeps a fact by another member
+            yield name, query
     if "licence" in levels:
         for name in list_outputs("change"):
             yield name, change

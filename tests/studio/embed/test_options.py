@@ -156,7 +156,7 @@ def test_german_has_its_numbers_dates_and_words_and_the_language_can_change(page
 
 def test_html_in_texts_formats_and_filters_stays_text(page):
     texts = dict.fromkeys([*ENGLISH, "Revenue", "By day", "revenue", "product"], f'";{HTML}')
-    frame = show(page, texts=texts, formats={"revenue": f"0 {HTML}"}, where={"product": HTML}, period={"range": None})
+    frame = show(page, texts=texts, formats={"revenue": f'0 "{HTML}"'}, where={"product": HTML}, period={"range": None})
     expect(read_number(frame)).to_have_text(f"{find_total(HTML)} {HTML}")
     for place in (".chip .name", ".add-filter", ".tile h2", ".ytick", f"{TABLE} thead"):
         expect(frame.locator(place).first).to_contain_text(HTML)
