@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from hashlib import blake2b
 
 from app_framework.database.model.datatype import BIGINT
 from app_framework.database.model.quoting import quote
@@ -32,6 +33,7 @@ from app_framework.olap.model.cube_model import (
     uses_of,
 )
 from app_framework.olap.model.dimension import Level, place_of, read_by
+from app_framework.olap.model.language import ROWS_OF
 from app_framework.olap.model.time_levels import decides, divides, holds_along, is_above, is_in_calendar
 from app_framework.olap.planner.cuboids import ROWS, lifted_hierarchies, target
 from app_framework.olap.planner.derivations.cells_without_rows import mask_window
@@ -167,12 +169,16 @@ def _end_with_rows(demand: Demand, last: LastMember) -> tuple[Demand, LastMember
 
 
 def _find_row_count(count: AggregateMeasure, known: Mapping[str, Measure]) -> AggregateMeasure:
-    """Return the number of rows in the table of a count. Data cubes compute only their own measures."""
+    """Return the number of rows in the table of a count. One that data cubes have may be in their aggregates."""
     if not count.applications:
         return ROWS
     aggregates = (measure for measure in known.values() if isinstance(measure, AggregateMeasure))
     alike = (measure for measure in aggregates if measure.applications == count.applications)
-    return next((measure for measure in alike if measure.kind == COUNT.name and not measure.arguments), count)
+    if own := next((measure for measure in alike if measure.kind == COUNT.name and not measure.arguments), None):
+        return own
+    # The names of applications may have characters that those of measures cannot have.
+    name = ROWS_OF + blake2b(repr(sorted(count.applications)).encode(), digest_size=8).hexdigest()
+    return replace(ROWS, name=name, applications=count.applications, lacks=count.lacks, _periods=count._periods)
 
 
 def close_per_member(demand: Demand, closing: Closing) -> Demand:
