@@ -9,19 +9,22 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, datetime, time, timedelta
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from app_framework._internal.text.relative_period import span_of
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.date_levels import PART_VALUES, DateLevels, DayLevels
-from app_framework.olap.model.cube_model import AggregateMeasure
+from app_framework.olap.model.calculation import Filtered
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, NameReader, built_on
+from app_framework.olap.model.dimension import AnyOf, Predicate
 from app_framework.olap.period_members import DAYS_MAX, CoarseCalendar
 from app_framework.olap.query import AtPath, Between, member_json
 
 if TYPE_CHECKING:
     from app_framework.database.model.rows import Row
-    from app_framework.olap.model.cube_model import Measure
-    from app_framework.olap.model.dimension import Level
+    from app_framework.olap.model.cube_model import CubeModel, Measure
+    from app_framework.olap.model.dimension import Condition, Level
 
 T = TypeVar("T")
 _DAY = timedelta(1)
@@ -113,6 +116,40 @@ class RangeCoarsener:
             return None
         levels = self.dates.read_members(members, finest)
         return levels, AtPath(levels.paths), tops.get(bound)
+
+
+def coarsen_filter_measures(model: CubeModel) -> CubeModel:
+    """Return a model whose `filter` measures filter whole periods instead of their days, where that needs no rows."""
+    dates = DateLevels(model)
+    measures = dict(model.measures)
+    for name, measure in model.measures.items():
+        if isinstance(measure, CalculatedMeasure) and isinstance(step := measure.calculation, Filtered):
+            coarsener = RangeCoarsener(dates, [*built_on([name], model.measures)])
+            conditions = tuple(_coarsen_condition(coarsener, condition) for condition in step.conditions)
+            measures[name] = replace(measure, calculation=replace(step, conditions=conditions))
+    return replace(model, measures=MappingProxyType(measures))
+
+
+def _coarsen_condition(coarsener: RangeCoarsener, condition: Condition) -> Condition:
+    if type(condition) is AnyOf:  # its subclasses stand for one filter
+        alternatives = (tuple(_coarsen_condition(coarsener, part) for part in one) for one in condition.alternatives)
+        return AnyOf(tuple(alternatives))
+    if not isinstance(condition, Predicate) or not isinstance(condition.filter, Between):
+        return condition
+    lookups = coarsener.coarsen(condition.level.full_name, condition.filter)
+    try:
+        while True:
+            next(lookups)  # a model has no rows to answer with
+    except StopIteration as done:
+        if done.value is None:
+            return condition
+        levels, filter_ = done.value
+    problems: list[object] = []
+    reader = NameReader(coarsener.dates.model, lambda *problem: problems.append(problem))
+    coarser = reader.condition("where", levels.names[0], filter_)
+    # The days of times with a zone depend on the query.
+    is_zoned = any(level.type.family == "zoned" for level in (condition.level, *levels.levels))
+    return condition if coarser is None or problems or is_zoned else coarser
 
 
 def _read_days(bounds: Between, level: Level) -> tuple[date | None, date | None] | None:

@@ -131,3 +131,39 @@ def test_a_range_of_timestamps_filters_the_budget_also_beside_a_level_of_dates()
         assert ask({"above": "2025-01-31", "to": "9999-12-31"}) == [(549, 800)]
         assert ask({"from": "2025-01-01", "to": "2025-02-28T00:00:00"}) == [(160, None)]
         assert ask({"from": "2025-01-01", "to": "2025-02-27"}) == [(160, None)]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("level", ["date", "ts"])
+def test_a_range_in_a_measure_of_the_model_filters_the_budget_like_one_in_a_query(level):
+    months = {"year": "year(ts)", "month": "month(ts)"}
+
+    def write_model(name, levels, amounts):
+        rows = [{"ts": datetime.fromisoformat(time), "amount": amount} for time, amount in amounts.items()]
+        dimensions = {"Time": {"levels": levels}}
+        return {"rows": {name: rows}, "dimensions": dimensions, "measures": {name: {"sum": "amount"}}, "derive": False}
+
+    def write_measures(prefix):
+        whole = {level: {"from": "2024-12-01", "to": "2025-02-28"}}
+        cut = {level: {"from": "2024-12-01", "to": "2025-02-27"}}
+        return {
+            f"{prefix}_gap": VARIANCE["variance"],
+            f"{prefix}_whole": {"filter": "target", "where": whole},
+            f"{prefix}_variance": {"filter": f"{prefix}_gap", "where": whole},
+            f"{prefix}_any": {"filter": "target", "any": [whole, {"year": 2026}]},
+            f"{prefix}_cut": {"filter": f"{prefix}_gap", "where": cut},
+        }
+
+    times = {**months, "date": "cast(ts as date)", "ts": "ts"}
+    sold = write_model("sold", times, {"2025-01-10T08:00": 160, "2025-02-28T16:40": 550, "2025-03-01T00:00": 9})
+    target = write_model("target", months, {"2025-01-01": 200, "2025-02-01": 500, "2026-03-01": 300})
+    with DistributionTestHelper() as nodes:
+        nodes.data_node("a", application="selling", **sold)
+        nodes.data_node("b", application="planning", **target)
+        world = nodes.query_node("world", {"selling": [], "planning": []}, measures=write_measures("own"))
+        define = write_measures("asked")
+        own, asked = ([*write_measures(prefix)][1:] for prefix in ("own", "asked"))
+        assert world.ask(CubeQuery(own)).cells.rows == [(700, 10, 1000, None)]
+        by_month = world.ask(CubeQuery(own, ["year", "month"])).cells.rows
+        assert by_month == world.ask(CubeQuery(asked, ["year", "month"], define=define)).cells.rows
+        assert not world.ask(CubeQuery(own[:3])).cells.hints
