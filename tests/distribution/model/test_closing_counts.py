@@ -38,7 +38,9 @@ def test_a_last_day_without_values_has_the_count_zero(kind):
                 for day, version, item in stock
             ]
             measures = {"items": {kind: "item"}}
-            nodes.data_node(shop, {"stock": rows}, application="stock", dimensions=DIMENSIONS, measures=measures, derive=False)
+            nodes.data_node(
+                shop, {"stock": rows}, application="stock", dimensions=DIMENSIONS, measures=measures, derive=False
+            )
         world = nodes.query_node("world", {"stock": ["shop"]})
         for name, expected in {"last": 0, "inside": 0, "outside": 0, "early": 2, "late": 0}.items():
             assert world.ask(CubeQuery([name], define=DEFINE)).cells.rows == [(expected,)], name
