@@ -196,3 +196,18 @@ def test_only_queries_without_rules_of_parts_go_to_a_copy_of_the_last_release(di
     assert ask_for_goal("staff") == [(70,)]
     with pytest.raises(ServiceUnavailableError, match="earlier release"):
         ask_for_goal("stores")
+
+
+@pytest.mark.slow
+def test_the_balance_of_a_count_ends_with_the_readable_rows_of_its_part(tmp_path):
+    late = {"filter": "late_films", "where": {"term": [1, 2, 3]}}
+    counts = {
+        "late_films": {"count": "case when amount = 4 or amount = 1 then film end"},
+        "in_terms": late,
+        "last_count": {"closing": "in_terms", "level": "day"},
+    }
+    renting = PARTS["renting"] | {"measures": PARTS["renting"]["measures"] | counts}
+    rules = [*RULES, {"cube": "video", "groups": ["two"], "where": {"store": "two"}, "hide": ["payroll"]}]
+    with prepare(tmp_path, rules, PARTS | {"renting": renting}).run() as context:
+        found = [ask(open_cube(context, group), ["last_count"]) for group in ("staff", "stores", "two")]
+    assert found == [[(0,)], [(0,)], [(1,)]]
