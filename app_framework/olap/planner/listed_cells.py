@@ -59,7 +59,9 @@ def write_listed(cuboid: Cuboid, groupings: Iterable[int], finer: Cuboid, cells:
         keys = [key for _, key in cuboid.shown(grouping)]
         columns = [f"f.{quote(names[key.level])} AS {quote(key.name)}" for key in keys]
         ordered = (key for key in keys if key.level.order.key)
-        columns += [f"min(f.{quote(sort_key(names[key.level]))}) AS {quote(sort_key(key.name))}" for key in ordered]
-        source = f" FROM {cells} AS f WHERE f.{quote(GROUPING)} = 0 GROUP BY ALL" if keys else ""
+        # With the same levels, each cell is there once already, and there may be millions.
+        first, group_by = ("", "") if {key.level for key in keys} == names.keys() else ("min", " GROUP BY ALL")
+        columns += [f"{first}(f.{quote(sort_key(names[key.level]))}) AS {quote(sort_key(key.name))}" for key in ordered]
+        source = f" FROM {cells} AS f WHERE f.{quote(GROUPING)} = 0{group_by}" if keys else ""
         parts.append(f"SELECT {', '.join([*columns, f'{grouping} AS {quote(GROUPING)}'])}{source}")
     return "\nUNION ALL BY NAME\n".join(parts)
