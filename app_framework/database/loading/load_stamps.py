@@ -49,6 +49,14 @@ class LoadStamp:
         )
 
 
+@dataclass(frozen=True, slots=True)
+class UnreachedSource:
+    """The files or the lake table of a stored table, which the start could not reach."""
+
+    reason: str
+    checked_ms: int  # a time at which the table had its rows
+
+
 class LoadStamps:
     """Reads and writes the records in the transaction of a start. A database in memory needs none."""
 

@@ -12,8 +12,7 @@ from app_framework._internal.clock import Clock
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
 from app_framework.database.errors import DatabaseError, ResultTooLargeError
-from app_framework.database.feeding.source_status import UnreachedSource
-from app_framework.database.loading.load_stamps import forget_used_discards
+from app_framework.database.loading.load_stamps import UnreachedSource, forget_used_discards
 from app_framework.database.loading.start_plan import RefusedStartError, StartPlan
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
