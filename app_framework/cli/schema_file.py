@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from app_framework._internal.files.disk import DATA_ROOT, create_private_folder
+from app_framework._internal.files.private_folder import DATA_ROOT, create_private_folder
 from app_framework.cli.output import as_json
 
 if TYPE_CHECKING:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from app_framework._internal.files.private_folder import create_private_folder
 from app_framework._internal.system.durability import sync, sync_descriptor
 from app_framework._internal.system.files import rename_over
 from app_framework._internal.system.locks import CAN_LOCK_FOLDERS, lock_shared, try_lock
@@ -20,8 +21,6 @@ MEGABYTE = 1 << 20
 RESERVE_BYTES_MAX = 16 * MEGABYTE
 RESERVE_PART = 16
 """The part of a small disk that is reserved: one sixteenth."""
-DATA_ROOT = ".app"
-"""The folder in a project that has the default data folders."""
 TEMPORARY = "tmp"
 """The folder of temporary files in the data folder."""
 KEEP_EVERY_S = 10.0
@@ -85,19 +84,6 @@ class DiskReserve:
 
     def _size(self) -> int:
         return min(RESERVE_BYTES_MAX, shutil.disk_usage(self._folder).total // RESERVE_PART)
-
-
-def create_private_folder(folder: Path) -> list[Path]:
-    """Create a folder for data that only its owner can enter. One that exists keeps its mode.
-
-    Returns:
-        the folders that were missing, the innermost first.
-    """
-    missing = [path for path in (folder, *folder.parents) if not path.exists()]
-    for path in reversed(missing):
-        is_private = path == folder or path.name == DATA_ROOT  # other parents may be shared with other users
-        path.mkdir(mode=0o700 if is_private else 0o777, exist_ok=True)
-    return missing
 
 
 @contextmanager

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal
 
 from pydantic import field_validator
 
-from app_framework._internal.files.disk import DATA_ROOT
+from app_framework._internal.files.private_folder import DATA_ROOT
 from app_framework._internal.system.event_loops import import_uvloop
 from app_framework.boot.config.properties import ConfigPath, ConfigProperties, Duration, Field
 

@@ -213,7 +213,8 @@ class RealNode:
     ) -> tuple[object, ...]:
         """Return the members of a level in their order."""
         wanted = {"level": level, "limit": limit, "branch": branch, **({} if prefix is None else {"prefix": prefix})}
-        wanted["unavailable"] = unavailable
+        if unavailable != "fail":
+            wanted["unavailable"] = unavailable
         return tuple(self.process.call("GET", f"{self._path}/members?{urlencode(wanted)}")["members"])
 
     def discovery(self) -> dict[str, object]:
