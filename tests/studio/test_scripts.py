@@ -141,10 +141,10 @@ def test_the_page_reads_formulas_with_the_aggregations_of_the_node() -> None:
     changed = ["sum(area)", "MEAN (area)", "median(area)", "count(area)", "norm(area)"]
     unchanged = ["max(area)", "count( DISTINCT area)", "count_distinct(area)"]
     code = """formulas.map((formula) => {
-      const cube = cubeFor(model, { define: { own: { formula } } });
-      return [isOverRows(formula), describeRepeatedSums(cube, { values: ["own"] }) !== ""];
+      cubeFor(model, { define: { own: { formula } } });
+      return [isOverRows(formula), isChangedByRepetition(aggregationOf(formula))];
     })"""
-    with run_scripts("pivot/model/fields", "pivot/model/formula", "pivot/own/summaries") as js:
+    with run_scripts("pivot/model/fields", "pivot/model/formula", "pivot/model/aggregations") as js:
         found = js(code, model=cube, formulas=[*changed, *unchanged, "abs(area)", "constructor(area)"])
     assert found == [[True, True]] * 5 + [[True, False]] * 3 + [[False, False]] * 2
 

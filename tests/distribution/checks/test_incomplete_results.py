@@ -6,7 +6,7 @@ from app_framework import Application
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries
 from app_framework.olap.errors import IncompleteAnswerError
-from tests.distribution.checks.test_stopped_nodes import SHOP
+from tests.distribution.checks.shop import SHOP
 
 pytestmark = pytest.mark.slow
 

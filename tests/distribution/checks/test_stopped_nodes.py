@@ -3,22 +3,9 @@
 import pytest
 
 from app_framework import Application
+from tests.distribution.checks.shop import SHOP
 
 pytestmark = pytest.mark.slow
-
-SHOP = {
-    "database": {"tables": {"sales": {"columns": {"region": "varchar", "amount": "integer"}}}},
-    "schemas": {
-        "Shop": {
-            "base": "sales",
-            "cubes": {"sales": {"dimensions": {"Region": ["region"]}, "measures": {"total": {"sum": "amount"}}}},
-        }
-    },
-    "distribution": {
-        "data-cubes": {"sales": {"application": "shop"}},
-        "query-cubes": {"world": {"applications": {"shop": {"distributing-levels": ["region"]}}}},
-    },
-}
 
 
 def test_the_rows_of_a_stopped_node_are_required_until_it_is_deregistered(distribution):

@@ -139,13 +139,14 @@ def test_a_changed_definition_stops_only_its_own_name(distribution: Distribution
 
 @pytest.mark.slow
 def test_a_data_cube_that_joins_with_another_definition_is_refused(distribution: DistributionTestHelper) -> None:
-    """Others go on without it, and its new measures are no reason."""
+    """Only partial results go on without it, and its new measures are no reason."""
     node_of(distribution, "a")
     world = distribution.query_node("world", {"app": ["country"]})
     b = node_of(distribution, "b", {**MEASURES, **MORE, "lines": {"count": "item"}}, check=False)
     assert b.refusal is not None
     assert "measure 'lines': 'b/sales' has count(item), 'a/sales' has count(*)" in b.refusal
-    assert world.query(["lines"]).value == 4
+    assert "node b is refused" in str(world.error(["lines"]))
+    assert world.query(["lines"], unavailable="partial").value == 4
 
 
 PATH = {"Geo": {"path": [["a", "Oslo"], ["c"]]}}

@@ -18,7 +18,7 @@ from app_framework.messaging import Messages, NatsServer, RemoteError, message, 
 from app_framework.messaging.typed.request_user import USER_HEADER, read_user, write_user
 from app_framework.security import Principal
 from app_framework.testing import Client, ContextRunner
-from tests.messaging.typed.test_typed_messages import over_nats
+from tests.messaging.typed.nats_settings import over_nats
 
 SECURITY = {
     "tokens": {

@@ -28,6 +28,7 @@ from app_framework.messaging import (
 )
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper, MessageTester
+from tests.messaging.typed.nats_settings import over_nats
 
 
 @message("stock.sold")
@@ -83,16 +84,6 @@ def sell_in_thread(item: str, messages: Autowired[Messages]) -> None:
 
 app = Application("shop", sources=[Stock, router])
 bare = ContextRunner(auto=[MessagingAutoConfiguration])
-
-
-def over_nats(server: NatsServer) -> dict[str, object]:
-    login = server.connection()
-    return {
-        "messaging.type": "nats",
-        "nats.servers": list(login.servers),
-        "nats.user": login.user,
-        "nats.password": login.password,
-    }
 
 
 @pytest.mark.slow
