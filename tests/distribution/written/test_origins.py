@@ -52,7 +52,7 @@ def test_the_marks_outlast_the_restart_of_the_last_node_and_end_with_the_origina
     rates.write_text("id,tag,amount\n1,x,1\n")
     settings = configure(tables=["plans", "rates"])
     settings["database"]["tables"]["rates"]["source"] = {"csv": "rates.csv"}
-    del settings["database"]["path"]
+    settings["database"]["path"] = ":memory:"  # a file would keep the rows of the branch
     save(tmp_path, settings)
     a, _, _ = nodes = distribution.cluster(app)
     assert a.client.post("/cubes/rates/branches", json={"name": "close"}).json()["logged"]

@@ -178,7 +178,9 @@ def test_the_oracle_reads_the_same_parts(moments: list[datetime | None], levels:
     question = {"measures": ["rows"], "levels": levels, "totals": "all"}
     with DATABASES.filled({"t": rows}) as database:
         for column in ("at", "zoned"):
-            answer = cube(database, Date={"date": column, "levels": [*PARTS]}).query_sync(CubeQuery.parse(question))
+            dates = {"date": column, "levels": [part for part in PARTS if part != "week"]}
+            both = cube(database, Date=dates, Week={"date": column, "levels": ["week"]})
+            answer = both.query_sync(CubeQuery.parse(question))
             assert (answer.rows, answer.grouping) == oracle.answer(question)
 
 
