@@ -26,7 +26,8 @@ from tests.distribution.configured_node import CUBES, RUNNER
 @asynccontextmanager
 async def node(folder: Path) -> AsyncIterator[ApplicationContext]:
     """Start a node with a data cube of two regions, and a query cube over it."""
-    async with RUNNER.yaml(CUBES + WORLD).properties({"app.data-dir": folder}).start() as context:
+    settings = {"app.data-dir": folder, "database.path": ":memory:"}  # each start inserts the rows
+    async with RUNNER.yaml(CUBES + WORLD).properties(settings).start() as context:
         rows = [{"region": "north", "revenue": 1}, {"region": "south", "revenue": 2}]
         await asyncio.to_thread(context[Database].commit, [Insert("sales", rows)])
         yield context

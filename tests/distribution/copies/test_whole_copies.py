@@ -86,7 +86,7 @@ def test_a_node_without_a_copy_answers_and_refuses_like_one_with_it(start, shop,
         (
             200,
             "sales/query",
-            {"measures": ["x"], "define": {"x": {"quantile": "goals.goal", "q": 0.25, "each": "sales"}}},
+            {"measures": ["x"], "define": {"x": {"quantile": "goals.goal", "q": 0.25, "each": "orders"}}},
         ),
         (200, "sales/query", {**revenue, "levels": ["x"], "define": {"x": {"expression": "row.revenue // 10"}}}),
         (200, "sales/query", {**revenue, "where": {"date": {"relative": "last 60 days as of latest"}}}),
@@ -262,7 +262,7 @@ def test_a_node_that_cannot_follow_its_source_forwards_while_another_can(distrib
         assert rows(b, fresh=True) == [[40, 40]]  # this request is the first that finds the fault
         assert (rows(b), find_serving_node(b)) == ([[40, 40]], "a")
         assert b.client.post("/sql", json={"sql": "select sum(amount) from sales"}).status_code != 503
-        assert ask(b, version=before)["rows"] == ask(b, branch="mine")["rows"] == TOTAL
+        assert ask(b, version=before)["rows"] == ask(b, branch="mine", unavailable="partial")["rows"] == TOTAL
 
         async def query_in_the_loop():
             return b[Manager].cubes["sales"].query_sync(CubeQuery(["revenue"]))
