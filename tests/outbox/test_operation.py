@@ -99,7 +99,7 @@ def test_no_wildcard_opens_the_endpoint_and_nothing_opens_it_to_restricted_users
             admin: {{token: {"a" * 40}, roles: [admin]}}
             writer: {{token: {"w" * 40}, roles: [writer], groups: [all]}}
             restricted: {{token: {"r" * 40}, roles: [writer], groups: [some]}}
-          access-rules: [{{path: "{path}", role: reader, for: node}}]
+          access-rules: [{{path: "{path}", methods: [GET, POST], role: reader, for: node}}]
           cube-rules: [{{cube: sales, groups: [all]}}, {{cube: sales, groups: [some], where: {{region: [EU]}}}}]
     """
     with make_runner(sqlite, Invoices).yaml(settings).run() as context, Client(context) as client:

@@ -317,7 +317,7 @@ def test_versions_branches_streams_and_keys_stay_exact(file: Path, monkeypatch: 
 def test_a_simulated_node_compresses_at_the_same_virtual_time_in_each_run(file: Path, tmp_path: Path) -> None:
     def count_steps() -> int:
         with DistributionTestHelper(seed=1) as distribution:
-            properties = {"database.tables.sales.source.parquet": str(file)}
+            properties = {"database.tables.sales.source.parquet": str(file), "database.path": ":memory:"}
             (node,) = distribution.cluster(Application("shop", directory=tmp_path), {"a": {}}, properties=properties)
             database = node.context[Database]
             node.run(partial(database.commit, [Insert("sales", rows)]))
