@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from app_framework.backup import BackupContent, BackupRepository, open_storage
-from app_framework.cli import backups
+from app_framework.cli import backups, restored_rows  # noqa: F401 (it must not first import a patched `restore`)
 from app_framework.cli.commands import restore
 
 

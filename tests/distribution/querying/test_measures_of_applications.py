@@ -140,6 +140,8 @@ FILTERS = ({}, {}, {"item": ["tea", "cup"]}, {"month": [1, 2]}, {"date": {"from"
 def over(name: str, of: str) -> dict[str, object]:
     """Return a measure of one form over another measure."""
     key = name.partition(" ")[0]
+    if name == "cumulative" and of.startswith(("rank", "share")):  # their sum is refused
+        return {**OVER[name], key: of, "aggregate": "max"}
     return {**OVER[name], **({"of": of} if key == "per" else {key: of})}
 
 
