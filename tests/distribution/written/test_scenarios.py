@@ -33,15 +33,16 @@ def create(node, name, **options):
     return response.json()["logged"]
 
 
-def compare(node, cube="plans"):
-    return node.client.post(f"/cubes/{cube}/query", json={"measures": ["total"], "levels": ["@branch"]}).json()
+def compare(node, cube="plans", **options):
+    query = {"measures": ["total"], "levels": ["@branch"], **options}
+    return node.client.post(f"/cubes/{cube}/query", json=query).json()
 
 
 def replace_node(distribution, node, other):
     distribution.wipe(node)
     distribution.until(lambda: other.client.post("/api/cluster/deregister", json={"node": node.name}).is_success)
     distribution.start(node)
-    distribution.until(lambda: node.name in compare(node).get("versions", ()))
+    distribution.until(lambda: node.name in compare(node, unavailable="partial").get("versions", ()), "30s")
     distribution.advance("2s")
 
 
@@ -109,7 +110,8 @@ def test_a_node_without_a_scenario_that_is_not_logged_forwards_or_refuses(start,
     write(b.client, [{"id": 2, "amount": 20}], params={"branch": "close"})
     replace_node(distribution, c, a)
     assert read_total(c.client, branch="close") == 21
-    assert (compare(a)["partial"], compare(c)["missing"][0]["members"]) == (False, {"@branch": ["close"]})
+    assert (compare(a)["partial"], compare(c)["status"]) == (False, 503)
+    assert compare(c, unavailable="partial")["missing"][0]["members"] == {"@branch": ["close"]}
     assert c.client.post("/database/branches", json={"name": "CLOSE", "follow": True}).status_code == 409
 
 
