@@ -25,7 +25,7 @@ SELECT CAST(CAST(id AS text) AS bigint) + age(xid(id)) FROM pg_snapshot_xmax(pg_
 
 @dataclass(frozen=True, slots=True)
 class Misses:
-    """What is known about changes without a record, of all followed tables of a database."""
+    """The known changes without a record, of all followed tables of a database."""
 
     last: int = 0  # the value of the sequence; 0 if no trigger has failed
     suspects_before: int = 0  # the first transaction that had not begun when this value was found

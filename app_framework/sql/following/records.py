@@ -41,7 +41,7 @@ ORDER BY id LIMIT {RUNNING_MAX + 1}
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """How far a standby has replayed the log of its primary."""
+    """The position to which a standby has replayed the log of its primary."""
 
     started: Decimal  # the start of the standby, which identifies it
     process: int  # the one that serves the connection
