@@ -8,6 +8,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
+from app_framework.database.commits.row_checks import check_stored_rows
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.equality import have_order
 from app_framework.database.model.quoting import names, quote
@@ -145,10 +146,12 @@ def renew_proofs(
 
 
 def _describe_rules(table: TableSchema, references: Sequence[Reference]) -> str:
-    """Return the key of a table and its other unique columns, with their types."""
+    """Return the key of a table, its other unique columns and its checks, with the types of their columns."""
     targets = {reference.target_columns for reference in references if reference.target == table.name} - {table.key}
     types = {name: column.type.sql for name, column in table.columns.items()}
-    return json.dumps([{name: types.get(name) for name in columns} for columns in (table.key, *sorted(targets))])
+    unique = [{name: types.get(name) for name in columns} for columns in (table.key, *sorted(targets))]
+    checks = [[check.sql, *(types[name] for name in check.columns)] for check in table.checks]
+    return json.dumps([*unique, *checks])
 
 
 def check_rows(
@@ -157,8 +160,8 @@ def check_rows(
     declared: Sequence[Table],
     references: Sequence[tuple[Reference, tuple[str | int, ...]]],
 ) -> list[ModelProblem]:
-    """Return the problems that only the rows can show: repeated keys, and repeated targets of references."""
-    problems: list[ModelProblem] = []
+    """Return the problems that only the rows can show: failed checks, and repeated keys or targets of references."""
+    problems = [problem for table in tables.values() for problem in check_stored_rows(cursor, table)]
     checked: set[tuple[str, frozenset[str]]] = set()
     for table in declared:
         if table.key and table.name in tables and set(table.key) <= tables[table.name].columns.keys():

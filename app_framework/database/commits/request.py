@@ -39,7 +39,7 @@ class CommitRequest:
 
 @dataclass(frozen=True, slots=True)
 class CheckedRows:
-    """An insert of a few rows that are known to be valid."""
+    """An insert of a few rows that fit the columns and the key. `apply_table_checks` looks at the rest."""
 
     table: str
     insert: Insert

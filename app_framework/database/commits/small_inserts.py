@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence, Sized
 from dataclasses import replace
 from itertools import chain, islice
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.text.row_json import include_index
 from app_framework.database.commits.request import FEW_ROWS, CheckedRows, check_few_rows
+from app_framework.database.commits.row_checks import find_failed_values
 from app_framework.database.model.changes import Change, IncomingRow, Insert
 from app_framework.database.model.columns import is_arrow
 from app_framework.database.reading.file_rows import FileRows
@@ -16,9 +17,12 @@ from app_framework.database.reading.file_rows import FileRows
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.datatype import DataType
     from app_framework.database.model.schema import TableSchema
+    from app_framework.database.model.values import Bound
 
+Other = TypeVar("Other")
 _FRAME_LIBRARIES = ("pandas", "polars", "pyarrow")
 """Their frames know their length without a query, and can be read twice."""
 
@@ -44,6 +48,25 @@ def check_small_inserts(
         else:
             checked.append(change)
     return checked
+
+
+def apply_table_checks(
+    cursor: Cursor, tables: Mapping[str, TableSchema], changes: Sequence[CheckedRows | Other]
+) -> list[CheckedRows | Insert | Other]:
+    """Return changes in which `CheckedRows` that fail a check of their table are inserts again, for `Staging`.
+
+    Only the engine can compute checks, so this follows the reading of the rows, with a few statements for all of them.
+    """
+    by_table: dict[str, list[tuple[int, tuple[Bound, ...]]]] = {}
+    for place, change in enumerate(changes):
+        if isinstance(change, CheckedRows) and tables[change.table].checks:
+            by_table.setdefault(change.table, []).extend((place, row) for row in change.rows.values())
+    result: list[CheckedRows | Insert | Other] = [*changes]
+    for name, placed in by_table.items():
+        for position in find_failed_values(cursor, tables[name], [row for _, row in placed]):
+            place = placed[position][0]
+            result[place] = cast("CheckedRows", changes[place]).insert
+    return result
 
 
 def _check_list(table: TableSchema, insert: Insert) -> CheckedRows | Insert:

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.text.row_json import include_index
+from app_framework.database.commits.row_checks import find_failed_rows
 from app_framework.database.errors import (
     DatabaseError,
     EngineError,
@@ -79,7 +80,7 @@ class Staging:
         self._cursor = cursor
         self._table = table
         self._references = find_unique_references(table, references)
-        self.direct = not (table.key or self._references or table.parts)
+        self.direct = not (table.key or self._references or table.parts or table.checks)
         self._source = source
         self._destination = destination
         self._made: list[str] = []
@@ -102,6 +103,10 @@ class Staging:
         self._refuse()
         if self.direct:
             return count
+        # Checks come first, so that a rejected row does not count as the first one with its key.
+        failed = find_failed_rows(self._cursor, self._table, BATCH, limit=self._problems_max)
+        self._reject_rows([(problem.row, problem) for problem in failed], BATCH)
+        self._refuse()
         for problems in self._check_keys():
             self._reject_rows(problems, BATCH)
             self._refuse(InvalidKeysError)
@@ -184,7 +189,7 @@ class Staging:
 
     def _fill_from_file(self, file: FileRows) -> int:
         """Read the rows of a file that fit the table, and reject the others."""
-        for row in file.rejected(self._rejected_max + 1 if self._reject else PROBLEMS_MAX):
+        for row in file.rejected(self._problems_max):
             self._reject_row(row.row, row.values, row.problems)
         self._refuse()
         try:
@@ -278,9 +283,13 @@ class Staging:
         return [whole(row[0]) for row in self._cursor.rows(f"{sql} ORDER BY {ROW}{self._limit}")]
 
     @property
+    def _problems_max(self) -> int:
+        """The number of problems to look for. One row more than may be rejected shows that there are too many."""
+        return self._rejected_max + 1 if self._reject else PROBLEMS_MAX
+
+    @property
     def _limit(self) -> str:
-        """The LIMIT of queries for problems. One row more than may be rejected shows that there are too many."""
-        return f" LIMIT {self._rejected_max + 1 if self._reject else PROBLEMS_MAX}"
+        return f" LIMIT {self._problems_max}"
 
     def _reject_row(self, number: int, row: IncomingRow, problems: tuple[RowProblem, ...]) -> None:
         if self._reject:

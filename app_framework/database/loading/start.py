@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING
 from app_framework._internal.clock import Clock
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
+from app_framework.database.commits.row_checks import check_branch_rows
 from app_framework.database.errors import DatabaseError, ResultTooLargeError
+from app_framework.database.loading.declared_checks import add_checks
 from app_framework.database.loading.load_stamps import UnreachedSource, forget_used_discards
 from app_framework.database.loading.start_plan import RefusedStartError, StartPlan
 from app_framework.database.loading.table_loader import TableLoader
@@ -80,9 +82,10 @@ def start_tables(
             warnings = [] if loader.problems else loader.settle_undeclared(tables)
             if losses := loader.values.list_problems():  # other checks would find what follows from these
                 raise RefusedStartError([*loader.problems, *losses], loader.plan)
+            loaded, check_problems = add_checks(engine, loaded, tables)
             check = ReferenceCheck(loaded, [table.name for table in tables])
             checked = check.read(references)
-            problems = [*loader.problems, *check.problems]
+            problems = [*loader.problems, *check_problems, *check.problems]
             is_stored = not (engine.is_new or problems)
             # The history of a table still satisfies the old rules after a reload.
             proved = renew_proofs(cursor, loaded, checked, loaded.keys()) if is_stored else set()
@@ -95,6 +98,7 @@ def start_tables(
                 changed = {name: table for name, table in loaded.items() if name not in proved}
                 problems += check_widenings(cursor, loader.widenings, loaded, checked)
                 problems += loader.check_history(HistoryCheck(cursor, changed, tables, check.references))
+                problems += check_branch_rows(cursor, changed, loader.branches().values())
             if problems:
                 raise RefusedStartError(problems, loader.plan)
             loader.rollbacks.record_settings(tables)

@@ -162,6 +162,10 @@ class Overlay:
         """Return whether the branch has added rows to a table."""
         return table.name in self._written and bool(self._cursor.rows(f"SELECT 1 FROM {self._added(table)} LIMIT 1"))
 
+    def select_own_rows(self, table: TableSchema) -> str:
+        """Return the rows that the branch has added to a table to which it has written, as SQL."""
+        return self._added(table)
+
     def has_changes(self, table: str) -> bool:
         """Return whether the branch adds or hides rows in a table to which it has written. It need not be declared."""
         stored = TableSchema(table, {})
