@@ -20,7 +20,10 @@ RETRY_S, RETRY_MAX_S = 0.2, 5.0
 
 
 async def continued(
-    name: str, opened: Callable[[], AsyncGenerator[T, None]], tolerated_errors: type[Exception] | tuple[()] = ()
+    name: str,
+    opened: Callable[[], AsyncGenerator[T, None]],
+    tolerated_errors: type[Exception] | tuple[()] = (),
+    describe_loss: Callable[[Exception], T] | None = None,
 ) -> AsyncGenerator[T, None]:
     """Yield the values of a stream, which is opened again when it is lost, until it ends without an error.
 
@@ -29,6 +32,7 @@ async def continued(
         opened: returns the stream, which begins where the former one was lost.
         tolerated_errors: the kind of errors that do not end a stream before its first value. Others do, because the
             URL may be wrong.
+        describe_loss: returns the value that is yielded for each error after which the stream is opened again.
     """
     is_begun = False
     tries = 0
@@ -44,6 +48,8 @@ async def continued(
             if not is_begun and not isinstance(error, tolerated_errors):
                 raise
             _logger.info("%s continues soon: %s", name, error)
+            if describe_loss is not None:
+                yield describe_loss(error)
         # The time is random, so that clients return one by one.
         await asyncio.sleep(backoff_delay(RETRY_S, RETRY_MAX_S, retries=tries) * random.uniform(0.5, 1.0))  # noqa: S311
         tries += 1

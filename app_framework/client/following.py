@@ -8,12 +8,12 @@ with client.cubes["till"].follow(["revenue"], levels=["item"]) as follow:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from operator import attrgetter
 from typing import Any, Self
 from urllib.parse import unquote
 
-from app_framework.client.access.cubes import CubeAccess, CubeClient
+from app_framework.client.access.cubes import CubeAccess, CubeClient, TemporaryFailure
 from app_framework.client.access.modes import blocking, complete
 from app_framework.client.answer import Answer
 
@@ -27,16 +27,19 @@ class AsyncFollowing:
     Attributes:
         answer: the newest answer; None before the first one.
         versions: the newest data version of each node for which the answer is valid.
+        failure: the reason why `answer` may be outdated; None while the query works. It is updated during the wait
+            for the next answer.
     """
 
     def __init__(self, access: CubeAccess, cube: str, query: Mapping[str, Any]) -> None:
         self.answer: Answer | None = None
         self.versions: Mapping[str, int] = {}
+        self.failure: Exception | None = None
         self._access = access
         self._cube = cube
         self._accepts_marks = query.get("unavailable") == "partial"
         self._news = access.follow(cube, query)
-        self._coming: asyncio.Task[Answer | None] | None = None
+        self._coming: asyncio.Task[Answer | Exception | None] | None = None
         self._is_entered = False
         self._is_closed = False
 
@@ -49,7 +52,22 @@ class AsyncFollowing:
         Raises:
             ProblemError: if the node cannot run the query and a retry would not help.
         """
-        return None if self._is_closed else await self._access.run_in_loop(self._wait(timeout_s))
+        return None if self._is_closed else await self._access.run_in_loop(self._wait_for_answer(timeout_s))
+
+    async def with_failures(self) -> AsyncIterator[Answer | Exception]:
+        """Iterate over the answers, and over an error whenever the query begins to fail and is retried.
+
+        The first answer after an error is yielded even if it is the same as before.
+
+        Raises:
+            ProblemError: if the node cannot run the query and a retry would not help.
+        """
+        try:
+            while (news := await self._next_with_failures()) is not None:
+                yield news
+        finally:
+            if not self._is_entered:  # nobody else would close it
+                await self.close()
 
     async def close(self) -> None:
         """End the query. A waiting `next` returns None."""
@@ -86,7 +104,19 @@ class AsyncFollowing:
     async def _open(self) -> None:
         await anext(self._news, None)
 
-    async def _wait(self, timeout_s: float | None) -> Answer | None:
+    async def _next_with_failures(self) -> Answer | Exception | None:
+        return None if self._is_closed else await self._access.run_in_loop(self._wait(None))
+
+    async def _wait_for_answer(self, timeout_s: float | None) -> Answer | None:
+        loop = asyncio.get_running_loop()
+        deadline_s = None if timeout_s is None else loop.time() + timeout_s
+        while True:
+            before = self.answer
+            news = await self._wait(None if deadline_s is None else max(0.0, deadline_s - loop.time()))
+            if not isinstance(news, Exception) and (news is None or news is not before):
+                return news
+
+    async def _wait(self, timeout_s: float | None) -> Answer | Exception | None:
         """Wait for `_read`, which goes on after the time limit: to cancel it would end the query."""
         if self._is_closed:
             return None
@@ -94,20 +124,31 @@ class AsyncFollowing:
         if not (await asyncio.wait({coming}, timeout=timeout_s))[0]:
             return None
         self._coming = None
-        if coming.cancelled() or (answer := coming.result()) is None:
+        if coming.cancelled():
             return None
-        answer._accepts_marks = self._accepts_marks
-        self.answer, self.versions = answer, answer.versions
-        return answer
+        if isinstance(news := coming.result(), Answer):
+            news._accepts_marks = self._accepts_marks
+            self.answer, self.versions = news, news.versions
+        return news
 
-    async def _read(self) -> Answer | None:
+    async def _read(self) -> Answer | Exception | None:
+        """Return a new answer, the first of a series of temporary failures, or the same answer after them."""
         async for news in self._news:
+            was_failing = self.failure is not None
             if isinstance(news, Exception):
+                self.failure = news
                 raise news
-            if news is not None:
+            if isinstance(news, TemporaryFailure):
+                self.failure = news.error
+                if not was_failing:
+                    return news.error
+            elif news is not None:
+                self.failure = None
                 if self.answer is None or _read_content(news) != _read_content(self.answer):
                     return news
                 self.versions = self.answer.versions = news.versions
+                if was_failing:
+                    return self.answer
         self._is_closed = True
         return None
 
@@ -143,6 +184,19 @@ class Following:
     def versions(self) -> Mapping[str, int]:
         """The newest data version of each node for which the answer is valid."""
         return self._twin.versions
+
+    @property
+    def failure(self) -> Exception | None:
+        """The reason why `answer` may be outdated; None while the query works. `next` updates it."""
+        return self._twin.failure
+
+    def with_failures(self) -> Iterator[Answer | Exception]:
+        """Iterate over the answers, and over an error whenever the query begins to fail and is retried.
+
+        The first answer after an error is yielded even if it is the same as before.
+        """
+        while (news := complete(self._twin._next_with_failures())) is not None:
+            yield news
 
     next = blocking(AsyncFollowing.next)
     close = blocking(AsyncFollowing.close)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import math
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, closing
@@ -24,7 +25,7 @@ from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as
 from app_framework._internal.result_warnings import write_warnings
 from app_framework._internal.text import json_text
 from app_framework._internal.text.json_values import to_json_value
-from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
+from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess, FollowEvent, TemporaryFailure
 from app_framework.client.access.modes import Work, in_node
 from app_framework.client.answer import Answer, CellRows
 from app_framework.client.async_cubes import AsyncCubes
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from app_framework.olap.manager import Manager
     from app_framework.security.principal import Principal
 
+_logger = logging.getLogger("app_framework.olap.following")
 T = TypeVar("T")
 ROWS_IN_LOOP_MAX = 20_000
 """Longer results are converted in a thread, so that the node serves other requests meanwhile."""
@@ -292,7 +294,7 @@ class NodeCubeAccess(CubeAccess):
 
         return hiding_branches(self._manager._closed_branches)
 
-    async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
+    async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
         """Follow a query until the node stops. A slow reader skips outdated results."""
         from app_framework.olap.continuous.service import AnswerMessage
 
@@ -307,13 +309,22 @@ class NodeCubeAccess(CubeAccess):
         except Exception as error:
             raise self.convert_error(error)  # noqa: B904 - it has its cause
         self._followers.inboxes.add(inbox)
+        is_failing = False
         try:
             while (message := await inbox.get()) is not None:
                 if isinstance(message, AnswerMessage):
+                    if is_failing:
+                        _logger.info("a continuous query of cube %r has results again", cube)
+                        is_failing = False
                     result = await _convert_cells(message.cells)
                     result.versions = message.versions
                     yield result
-                elif not message.passing:
+                elif message.passing:
+                    if not is_failing:
+                        _logger.warning("a continuous query of cube %r fails, and is retried: %s", cube, message.error)
+                        is_failing = True
+                    yield TemporaryFailure(self.convert_error(message.error))
+                else:
                     yield self.convert_error(message.error)
                 follow.delivered()
         finally:

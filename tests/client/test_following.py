@@ -106,6 +106,32 @@ def test_an_answer_is_new_when_other_data_is_missing(client: Client, monkeypatch
         assert [next(follow).left_out, next(follow).left_out] == [{}, {"sales": 2}]
 
 
+def test_temporary_failures_are_yielded_on_request(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Those of the node and those of the connection, once for each outage, and then the answer, though it is equal."""
+    view = json.dumps({**json.loads(client.cubes["till"].ask("query", {"measures": ["sold"]})), "type": "view"})
+    busy = {"status": 503, "code": "OVERLOADED", "detail": "too many queries"}
+    problem = json.dumps({"type": "problem", "retrying": True, "problem": busy})
+    connections: list[list[str]] = []
+
+    async def receive(_: object) -> AsyncIterator[str]:
+        for text in ("", *connections.pop(0)):
+            yield text
+        if connections:
+            raise UnreachableError([("till", "it is down")])
+
+    monkeypatch.setattr("app_framework.client.access.http_stream.AnswerStream._received", receive)
+    monkeypatch.setattr("app_framework.client.continued_stream.RETRY_S", 0.001)
+    connections += [[view, problem, problem, view], [view]]
+    with client.cubes["till"].follow(["sold"]) as follow:
+        seen = [(isinstance(news, Exception), news is follow.failure) for news in follow.with_failures()]
+    assert seen == [(False, False), (True, True), (False, False), (True, True), (False, False)]
+    connections += [[view, problem, view, problem]]
+    with client.cubes["till"].follow(["sold"]) as follow:
+        assert [answer.rows for answer in follow] == [((3,),)]
+        assert isinstance(follow.failure, ProblemError)
+        assert follow.failure.code == "OVERLOADED"
+
+
 @pytest.mark.slow
 def test_a_node_that_restarts_is_waited_for(
     till: ContextRunner, monkeypatch: pytest.MonkeyPatch, tmp_path: Path

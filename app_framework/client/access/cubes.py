@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import AsyncGenerator, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from app_framework.client.access.modes import Access
 from app_framework.errors import UserError
@@ -18,6 +19,16 @@ if TYPE_CHECKING:
 
 ARROW = "application/vnd.apache.arrow.stream"
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+
+
+@dataclass(frozen=True, slots=True)
+class TemporaryFailure:
+    """A failure of a continuous query, which is retried automatically."""
+
+    error: Exception
+
+
+FollowEvent: TypeAlias = "Answer | TemporaryFailure | Exception | None"
 
 
 class CubeAccess(Access):
@@ -56,8 +67,8 @@ class CubeAccess(Access):
         """Create or delete a branch on all nodes of a cube."""
 
     @abstractmethod
-    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
-        """Yield None once a continuous query is accepted, then its answers and lasting failures. It runs in `loop`."""
+    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
+        """Yield None once a continuous query is accepted, then its answers and failures. It runs in `loop`."""
 
     @abstractmethod
     def open_distribution(self, cube: str, /) -> CubeDistribution:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from app_framework._internal.text.format import seconds_of
-from app_framework.client.access.cubes import ARROW, CubeAccess
+from app_framework.client.access.cubes import ARROW, CubeAccess, FollowEvent
 from app_framework.client.access.http_stream import AnswerStream
 from app_framework.client.access.modes import over_http
 from app_framework.client.answer import Answer, CellRows
@@ -115,7 +115,7 @@ class HttpCubeAccess(CubeAccess):
             self._client.send("DELETE", f"{path}/{quote(change.name, safe='')}")
         self._written.note_branch(cube, change)
 
-    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[Answer | Exception | None, None]:
+    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
         """Follow a query over a WebSocket."""
         return AnswerStream(self._client, f"{_build_path(cube)}/stream", self._written.require(cube, query)).read()
 

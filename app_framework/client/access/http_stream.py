@@ -13,6 +13,7 @@ import httpx
 
 from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework._internal.system.authorities import create_web_context, describe_certificate_error
+from app_framework.client.access.cubes import FollowEvent, TemporaryFailure
 from app_framework.client.answer import Answer
 from app_framework.client.continued_stream import continued
 from app_framework.client.errors import AnswerLostError, MissingLibraryError, problem_error
@@ -39,17 +40,22 @@ class AnswerStream:
         self._path = path
         self._query = query
 
-    async def read(self) -> AsyncGenerator[Answer | Exception | None, None]:
+    async def read(self) -> AsyncGenerator[FollowEvent, None]:
         """Yield what `CubeAccess.follow` describes. Message types of newer nodes are skipped."""
         document: dict[str, Any] = {}
         answer: Answer | None = None
-        async with aclosing(continued(f"continuous query {self._path}", self._received)) as texts:
+        texts = continued(f"continuous query {self._path}", self._received, describe_loss=TemporaryFailure)
+        async with aclosing(texts):
             async for text in texts:
+                if isinstance(text, TemporaryFailure):
+                    yield text
+                    continue
                 match message := json.loads(text or "null", parse_float=Decimal):
                     case None:
                         yield None
-                    case {"type": "problem", "retrying": False, "problem": problem}:
-                        yield problem_error(self._client.url + self._path, int(problem["status"]), problem)
+                    case {"type": "problem", "retrying": is_retried, "problem": problem}:
+                        error = problem_error(self._client.url + self._path, int(problem["status"]), problem)
+                        yield TemporaryFailure(error) if is_retried else error
                     case {"type": "view" | "changes" as kind}:
                         document = message if kind == "view" else document | changed(document, message)
                         yield (answer := Answer(document))
@@ -58,7 +64,7 @@ class AnswerStream:
                         answer.versions = versions
                         yield answer
 
-    async def _received(self) -> AsyncGenerator[str, None]:
+    async def _received(self) -> AsyncGenerator[str | TemporaryFailure, None]:
         """Send the query to the first node that responds, and yield its messages after an empty one.
 
         Raises:

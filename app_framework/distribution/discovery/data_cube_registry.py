@@ -406,6 +406,8 @@ class DataCubeRegistry:
         masks = {id_: cube.masks for id_, cube in cubes.items() if cube.masks}
         if dict(required) != dict(self.view.required) or masks != self.view.masks:
             self.show(required=dict(required), masks=masks)
+        if gone:
+            self.report_change()
 
     def _leave(self, node: str, cube: str) -> None:
         data_cube = DataCubeId(node, cube)
@@ -460,8 +462,8 @@ class DataCubeRegistry:
                 self._fetching[id_] = self._tasks.start(self._fetch(id_, effect), f"discovery of '{id_}'")
         if after.phase != before.phase:
             self._notify()
-            if "suspect" in (before.phase, after.phase) and id_ in self.view.published:
-                # Continuous queries fail from now on, or can be answered again.
+            if (before.phase == "suspect" or after.phase in ("suspect", "active")) and id_ in self.view.published:
+                # Continuous queries fail from now on, or can be answered again, also if its version is the same.
                 self.report_change()
         if isinstance(event, Lost) and after.phase == "refused":
             self.client.fail_queries(id_)  # for its digests

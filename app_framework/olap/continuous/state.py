@@ -27,7 +27,10 @@ from app_framework.olap.cellset import CellSet
 
 Follower = str
 RETRY_S, RETRY_MAX_S = 1.0, 30.0
-"""After a temporary failure the query runs again: first after `RETRY_S`, then after twice as long, up to a maximum."""
+"""After a temporary failure the query runs again: first after `RETRY_S`, then after twice as long, up to a maximum.
+
+A commit ends this backoff, and so does the return of a data cube, which a query cube reports as a commit.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +57,7 @@ class Watch:
     running: bool = False  # whether the query is running
     news: CommitNews | None = None  # the commits since it last started to run
     next_s: float = 0.0  # the time before which it must not run again
+    retry_s: float = 0.0  # after a temporary failure, the time at which it runs again even without a commit
     pace_s: float = 0.0  # the shortest time between two runs
     failure: Exception | None = None  # the reason why there is no newer result
     failures: int = 0  # the number of failures in a row
@@ -242,8 +246,8 @@ def _finish_run(watch: Watch, event: Answered | Untouched | Failed, now_s: float
     if isinstance(event, Failed):
         if not event.passing:
             return replace(watch, failure=event.error, failures=0)
-        wait_s = max(watch.pace_s, backoff_delay(RETRY_S, RETRY_MAX_S, retries=watch.failures))
-        return replace(watch, failure=event.error, failures=watch.failures + 1, next_s=now_s + wait_s)
+        wait_s = backoff_delay(RETRY_S, RETRY_MAX_S, retries=watch.failures)
+        return replace(watch, failure=event.error, failures=watch.failures + 1, retry_s=now_s + wait_s)
     if isinstance(event, Answered):
         watch = replace(watch, answer=event.cells, tables=event.tables)
     pending = watch.news
@@ -260,8 +264,11 @@ def _schedule_run(watch: Watch, now_s: float) -> tuple[Watch, tuple[Effect, ...]
     awaited = any(its.awaited_runs for its in watch.followers.values())
     if watch.running or not watch.wanted or not (first or failed or awaited or watch.news is not None):
         return watch, ()
-    if now_s < watch.next_s and not first:
-        return watch, (SetTimer(watch.next_s),)
+    due_s = watch.next_s
+    if failed and watch.news is None:
+        due_s = max(due_s, watch.retry_s)
+    if now_s < due_s and not first:
+        return watch, (SetTimer(due_s),)
     run = RunQuery()
     if watch.answer is not None and watch.failure is None and watch.news is not None and watch.news.tables is not None:
         run = RunQuery(watch.version, watch.news.tables)

@@ -5,10 +5,15 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
+from app_framework import Application, background_task, component, on_profile
+from app_framework.client import AsyncCubes, ProblemError
 from app_framework.database import Database, Insert
 from app_framework.distribution import Distribution
 from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
+from app_framework.testing import DistributionTestHelper
 from app_framework.testing.virtual_time import until
 from tests.distribution.configured_node import CUBES, RUNNER
 
@@ -56,3 +61,49 @@ def test_followers_of_a_query_cube_are_notified_of_commits_and_of_a_stop_and_a_s
             await queries.close()
 
     asyncio.run(scenario())
+
+
+DESK = {
+    "database.path": "trades.duckdb",
+    "database.tables.trades": {"key": "id", "columns": {"id": "int", "desk": "text", "loss": "int"}},
+    "schemas.Risk.base": "trades",
+    "schemas.Risk.cubes.desk": {"dimensions": {"Desk": ["desk"]}, "measures": {"loss": {"sum": "loss"}}},
+    "distribution.data-cubes.desk.application": "risk",
+}
+FIRM = {"app.profiles.active": "firm", "distribution.query-cubes.firm.applications.risk.distributing-levels": ["desk"]}
+
+
+@component(on_profile("firm"))
+class Monitor:
+    def __init__(self, cubes: AsyncCubes) -> None:
+        self.cubes = cubes
+        self.seen: list[object] = []
+
+    @background_task
+    async def watch(self) -> None:
+        async for news in self.cubes["firm"].follow("loss").with_failures():
+            self.seen.append(news.code if isinstance(news, ProblemError) else news.rows[0][0])  # type: ignore[union-attr]
+
+
+@pytest.mark.slow
+def test_a_component_learns_of_an_outage_and_of_its_end_without_a_backoff(
+    distribution: DistributionTestHelper, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The data cube returns with the same version, and nobody commits."""
+    app = Application("risk", sources=[Monitor])
+    east, west, firm = distribution.cluster(app, nodes={"east": DESK, "west": DESK, "firm": FIRM})
+    for number, node in enumerate((east, west), 1):
+        row = {"id": number, "desk": node.name, "loss": number}
+        node.client.post("/database/tables/trades/rows", json=[row]).raise_for_status()
+    seen = firm[Monitor].seen
+    distribution.until(lambda: seen[-1:] == [3])
+    seen.clear()
+    caplog.clear()
+    distribution.kill(west)
+    distribution.advance(40)
+    assert seen == ["SERVICE_UNAVAILABLE"]
+    assert caplog.text.count("a continuous query of cube 'firm' fails") == 1
+    distribution.restart(west)
+    distribution.until(lambda: firm.client.post("/cubes/firm/query", json={"measures": ["loss"]}).is_success)
+    distribution.advance(0.5)
+    assert seen == ["SERVICE_UNAVAILABLE", 3]

@@ -103,6 +103,16 @@ def test_a_failure_that_may_pass_is_followed_by_another_try() -> None:
     assert effects == [SendAnswer("ana", watch.answer, watch.answer, 2)]  # type: ignore[arg-type]
 
 
+def test_a_commit_ends_the_backoff_but_not_the_pace() -> None:
+    """Also a commit during the run that fails, which may be the return of a data cube."""
+    failed = Failed(TimeoutError(), passing=True)
+    watch, _ = after(Watch(pace_s=0.25), Subscribed("ana"), failed, Delivered("ana"))
+    watch, effects = after(watch, news(2, "staff"), now_s=0.125)
+    assert effects == [SetTimer(0.25)]
+    _, effects = after(watch, TimerExpired(), news(3, "sales"), failed, now_s=0.25)
+    assert effects == [RunQuery(), SetTimer(0.5)]
+
+
 def test_a_failure_that_will_not_pass_waits_for_a_commit() -> None:
     """To whatever table: it may be what lets the query succeed."""
     error = ValueError()
