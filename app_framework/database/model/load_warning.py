@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from app_framework.database.model.file_doubt import FileDoubt
+
 _logger = logging.getLogger("app_framework.database.table_loader")
 
 LoadWarningKind = Literal["doubtful-row", "doubtful-notation", "text-column", "float-column", "rounded", "lake-files"]
@@ -20,6 +22,7 @@ class LoadWarning:
     text: str  # with its advice
     facts: tuple[str, ...]  # the files, lines, columns and values that it is about
     column: str = ""
+    doubt: FileDoubt | None = None  # the question that the listener of the load must ask before it shows a number
 
 
 LoadListener = Callable[[str, Sequence[LoadWarning]], None]
