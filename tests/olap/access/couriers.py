@@ -139,15 +139,22 @@ class Node:
     """Sends requests, each a path and a body or None, and returns responses without the values that may differ."""
 
     def __init__(self, client, tokens):
-        viewer = {"groups": ["firms"], "attributes": {"firm": ["ant"]}, "time_zone": VIEWER_ZONE}
-        self.viewer_token = tokens.issue("viewer", tenant="ant", lifetime_s=3600, **viewer)
+        self._tokens = tokens
+        self._viewers = {}
+        self.viewer_token = self.add_viewer("viewer", "ant")
         self.client = client
         self.url = str(client.base_url)
+
+    def add_viewer(self, user, firm, zone=VIEWER_ZONE):
+        """Let requests name a further user, and return its token."""
+        viewer = {"groups": ["firms"], "attributes": {"firm": [firm]}, "time_zone": zone}
+        self._viewers[user] = self._tokens.issue(user, tenant=firm, lifetime_s=3600, **viewer)
+        return self._viewers[user]
 
     def fetch(self, request, user="ant", accept="*/*"):
         """Return the response as it is."""
         path, body = request
-        token = self.viewer_token if user == "viewer" else find_token(user)
+        token = self._viewers.get(user) or find_token(user)
         headers = {"Authorization": f"Bearer {token}", "Accept": accept}
         return self.client.request("GET" if body is None else "POST", path, json=body, headers=headers)
 

@@ -5,13 +5,17 @@ value or a name: the requests are made from the descriptions that a user without
 """
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 from urllib.parse import quote
 
 import pytest
 
 from app_framework.client import Client
+from app_framework.olap.access import crowd
+from tests.examples import sample
 from tests.olap.access.couriers import SECRET, VIEWER_ZONE, call_tool, find_token, make_tables, run_cluster, run_node
+from tests.olap.access.crowds import record_statements
 
 pytestmark = pytest.mark.slow
 WORLDS = (0, 1)
@@ -174,6 +178,57 @@ def test_a_firm_cannot_tell_the_worlds_apart(nodes, kind):
 def test_a_viewer_cannot_tell_the_worlds_apart(nodes, kind):
     requests = [request for request in list_requests(nodes[0], kind) if request[0].startswith(("/cubes", "/embed"))]
     assert_same(requests, *([node.send(request, "viewer") for request in requests] for node in nodes))
+
+
+@pytest.mark.parametrize("step", sample(1, [7, 1]))
+def test_a_viewer_cannot_tell_being_alone_from_being_in_a_crowd(nodes, monkeypatch, step):
+    """In one world it is alone. In the other, a small, a large, a failing and an empty firm send the same requests."""
+    monkeypatch.setattr(crowd, "ROWS_MAX", 20)
+    monkeypatch.setattr(crowd.Crowd, "_has_company", lambda *_: True)
+    monkeypatch.setattr(crowd.Crowd, "_is_apart", lambda *_: False)  # the failing firm always takes part
+    calm, crowded = nodes
+    parcel = {**make_tables(1)["parcels"][-1], "sent": "2025-01-02", "promoted": "2025-01-01", "run": 20250101}
+    parcels = [{**parcel, "firm": firm, "unit": unit} for firm, unit in (("small", "kg"), ("failing", SECRET))]
+    assert crowded.send(("/database/tables/parcels/rows", parcels), "host")[0] == 200
+    firms = ["ant", "small", "bee", "failing", "empty"]
+    zone = f"+0{step}:00"  # no other test has left cached results for it
+    for node in nodes:
+        for firm in firms:
+            node.add_viewer(f"owner of {firm}", firm, zone)
+    requests = list_requests_of_crowds(calm, step)
+
+    def send_together(request):
+        return [*pool.map(lambda firm: crowded.send(request, f"owner of {firm}"), firms)]
+
+    with ThreadPoolExecutor(len(firms)) as pool, record_statements() as statements:
+        for cube in ("shipping", "tracking"):  # until the rows of both cubes are counted
+            served = len(statements.served)
+            for number in range(200):
+                send_together((f"/cubes/{cube}/query", {"measures": ["shipped"], "limit": number + 1}))
+                if len(statements.served) > served:
+                    break
+        together = [*map(send_together, requests)]
+    assert_same(requests, [calm.send(request, "owner of ant") for request in requests], [own for own, *_ in together])
+    assert [status for status, _ in together[0]] == [200, 200, 200, 400, 200]
+    assert len(statements.served) > len(requests) // 4
+    assert statements.failures
+    assert not any(failure.exc_info for failure in statements.failures)
+
+
+def list_requests_of_crowds(node, step):
+    """Return requests with each measure and each level on its own, because one calculation keeps a query alone."""
+    shipping = Requests(node, "shipping")
+    grams = {"grams": {"expression": "CAST(replace(replace(unit, 'kg', '1'), 't', '2') AS INTEGER)"}}
+    requests = [shipping.query(["shipped"], ["grams"], define=grams)]
+    measures = [name for name in shipping.own.measures if name not in shipping.own.helpers]
+    order = [{"by": "shipped", "descending": True}]
+    requests += [shipping.query([name], ["depot", "month"], totals="all") for name in measures]
+    for about in (shipping, Requests(node, "tracking")):
+        requests += [
+            about.query(["shipped"], [name], totals="grand", order=order, limit=3) for name in about.own.levels
+        ]
+        requests += [request for request in about.list_pages() if request[0].startswith("/embed")]
+    return [*requests[::step], ("/cubes/query", [{"cube": "shipping", **body} for _, body in requests[1:9]])]
 
 
 def test_a_viewer_gets_the_numbers_of_a_reader_with_the_same_rule(nodes):
