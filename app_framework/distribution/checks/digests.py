@@ -6,6 +6,7 @@ A request is a cuboid whose first restriction names one of these kinds:
 | ----------- | -------------- | --------------------------------------------------------------------------------- |
 | `FACTS`     | columns or all | `member`, `n`, `digest` of the facts, by the level of the cuboid if it has one    |
 | `SAMPLE`    | hashes or none | `hash`, `n` of the facts with these hashes, or with the smallest ones             |
+| `HASHES`    | buckets, which | a `hash` for each fact in one bucket, which differs also between equal facts      |
 | `KEYS`      | buckets, which | `key`, `member` of the facts in one bucket; without arguments, `n` of all keys    |
 | `TABLE`     | path, columns  | `n`, `digest` of a joined table                                                   |
 | `ROWS`      | path, columns  | `key`, `time`, `value` of each of its rows, and whether its key is `initial`      |
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
 DIGEST = "#digest"
 FACTS = "facts"
 SAMPLE = "sample"
+HASHES = "hashes"
 TABLE = "table"
 ROWS = "rows"
 USED = "used"
@@ -175,7 +177,7 @@ class NodeDigests:
         cuboid = replace(query.cuboids[0], where=tuple(where))
 
         def read(cursor: Cursor, view: DataView) -> PartialAnswer:
-            if kind in (SAMPLE, KEYS):
+            if kind in (SAMPLE, HASHES, KEYS):
                 sql, parameters = self._write_facts(view.sources, cuboid, kind, arguments)
                 return PartialAnswer(view.version, (cursor.arrow(sql, parameters, query.rows_max),))
             table, columns = self._find_table(kind, arguments)
@@ -269,6 +271,9 @@ class NodeDigests:
                 writer.parameters,
             )
         hashes = f"SELECT CAST({write_fast_hash(base, tree.base.columns)} >> 1 AS BIGINT) AS hash {rows}"
+        if kind == HASHES:
+            bucket = f"SELECT hash, count(*) AS n FROM ({hashes}) WHERE hash % ? = ? GROUP BY 1"
+            return f"SELECT hash(hash, unnest(range(n))) AS hash FROM ({bucket})", [*writer.parameters, *arguments]
         among = "WHERE hash IN (SELECT unnest(CAST(? AS BIGINT[])))" if arguments else ""
         sql = f"SELECT hash, count(*) AS n FROM ({hashes}) {among} GROUP BY 1 ORDER BY 1 LIMIT {SAMPLE_ROWS}"
         return sql, [*writer.parameters, *([arguments] if arguments else [])]

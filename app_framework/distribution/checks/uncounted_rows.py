@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.result_warnings import MISPLACED, REFUSED, ResultWarning
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.model.datatype import DataType
-from app_framework.distribution.checks.digests import FACTS, SAMPLE, request_digest
+from app_framework.distribution.checks.digests import FACTS, HASHES, SAMPLE, SAMPLE_ROWS, request_digest
 from app_framework.distribution.discovery.view import View, missing_of
 from app_framework.distribution.errors import PartTooLargeError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError, VersionMovedError
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 _UNKNOWN = (DataCubeFailedError, VersionMovedError, PartTooLargeError, QueryError, ServiceUnavailableError)
 """The errors after which it is not known which rows a data cube has."""
+MOVING_ROWS_MAX = 10_000_000
+"""The most facts of members that are compared with an unfinished copy. A copy of more may have other rows."""
 _MOVING: ResultWarning = {"reason": MISPLACED, "moving": True}
 _WHOLE: Members = frozenset([None])
 """The only member of an application without a distributing level."""
@@ -138,7 +140,8 @@ class UncountedRows:
                 theirs = await self._read_digests(owner, level, both)
                 lacking -= {member for member in both if own[member] == theirs.get(member)}
                 fewer = frozenset(member for member in both if member in theirs and own[member][0] < theirs[member][0])
-                if fewer and await self._is_subset(cube, owner, _restrict(level, fewer)):
+                size = sum(theirs[member][0] for member in fewer)
+                if fewer and await self._is_subset(cube, owner, _restrict(level, fewer), size):
                     lacking = lacking - fewer
                     moving = moving | fewer
         return lacking, moving
@@ -152,10 +155,26 @@ class UncountedRows:
         )
         return dict(zip(found, zip(table["n"].to_pylist(), table["digest"].to_pylist(), strict=True), strict=True))
 
-    async def _is_subset(self, cube: Contribution, owner: Contribution, where: Sequence[Restriction]) -> bool:
+    async def _is_subset(
+        self, cube: Contribution, owner: Contribution, where: Sequence[Restriction], size: int
+    ) -> bool:
+        """Return whether it is certain that an owner with `size` facts has each one that another data cube has."""
         own = (await self.reader.read(cube, request_digest(SAMPLE, where=where))).to_pydict()
         theirs = (await self.reader.read(owner, request_digest(SAMPLE, *own["hash"], where=where))).to_pydict()
-        return own["hash"] == theirs["hash"] and all(a <= b for a, b in zip(own["n"], theirs["n"], strict=True))
+        if own["hash"] != theirs["hash"] or any(a > b for a, b in zip(own["n"], theirs["n"], strict=True)):
+            return False
+        if len(own["hash"]) < SAMPLE_ROWS:
+            return True
+        if size > MOVING_ROWS_MAX:
+            return False
+        # A row that was written only to the copy would hardly be in the sample.
+        buckets = 2 * size // self.reader.registry.context.limits.rows_max + 1
+        for bucket in range(buckets):
+            request = request_digest(HASHES, buckets, bucket, where=where)
+            copied, owned = [await self.reader.read(holder, request) for holder in (cube, owner)]
+            if copied.join(owned, "hash", join_type="left anti").num_rows:
+                return False
+        return True
 
 
 def _restrict(level: str, members: Members) -> list[Restriction]:

@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from app_framework.distribution import DistributionLimits
+from app_framework.distribution.checks import digests, uncounted_rows
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.shop import REGIONS, open_shop, query_as, rate, sale
@@ -66,6 +67,26 @@ def test_masking_reports_a_row_that_came_after_the_copy(shop):
     b.add("sales", [sale(4, "south", 100)])
     assert [each.get("moving") for each in world.query(["amount"]).missing] == [True]
     assert b.mask("region", ["south"]).differing == ("south",)
+
+
+@pytest.mark.slow
+def test_one_new_row_in_a_large_unfinished_copy_is_not_left_out(monkeypatch):
+    for module in (digests, uncounted_rows):
+        monkeypatch.setattr(module, "SAMPLE_ROWS", 2)
+    rows = [sale(number, "south") for number in range(300)]
+    with DistributionTestHelper(limits=DistributionLimits(rows_max=200)) as distribution:
+        a = open_shop(distribution, "a", sale(1000, "north"))
+        open_shop(distribution, "b", *rows)
+        world = distribution.query_node("world", REGIONS)
+        a.add("sales", rows[:250])
+        halfway = world.query(["sold"])
+        assert (halfway.value, [warning.get("moving") for warning in halfway.missing]) == (301, [True])
+        with monkeypatch.context() as patched:
+            patched.setattr(uncounted_rows, "MOVING_ROWS_MAX", 299)
+            assert "which are not counted" in str(world.error(["sold"]))
+        a.add("sales", [sale(500, "south")])
+        with pytest.raises(ServiceUnavailableError, match="misplaced rows for region south, which are not counted"):
+            world.query(["sold"])
 
 
 @pytest.mark.slow
