@@ -46,6 +46,8 @@ def checked(schema: Mapping[str, Any], arguments: Mapping[str, Any]) -> Mapping[
         is_list_of_texts = not isinstance(value, list) or all(isinstance(item, str) for item in value)
         if not isinstance(value, kind) or isinstance(value, bool) or not is_list_of_texts:
             raise ArgumentsError(f"`{name}` is {text}.")
+        if value not in known[name].get("enum", [value]):
+            raise ArgumentsError(f"`{name}` is {' or '.join(known[name]['enum'])}.")
         if isinstance(value, int) and not known[name]["minimum"] <= value <= known[name]["maximum"]:
             raise ArgumentsError(f"`{name}` is from {known[name]['minimum']} to {known[name]['maximum']}.")
     if missing := [name for name in schema["required"] if name not in arguments]:

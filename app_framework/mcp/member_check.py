@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from app_framework._internal.result_warnings import ResultWarning, is_incomplete
 from app_framework.database.model.datatype import DataType
 from app_framework.errors import NEAR_KNOWN_MAX, near_matches
 from app_framework.mcp.cube_search import fold_text
@@ -67,15 +68,20 @@ class MemberCheck:
         self._members: dict[str, Sequence[Any]] = {}
         self._until_s = time.monotonic() + OTHER_LEVELS_S
 
-    async def check(self, filters: Mapping[str, Mapping[str, Filter]]) -> list[str]:
+    async def check(
+        self, filters: Mapping[str, Mapping[str, Filter]], warnings: Sequence[ResultWarning] = ()
+    ) -> list[str]:
         """Return a note for each range that contains no member.
 
         Args:
             filters: the filters by level, for each argument of the tool.
+            warnings: those of the result. If it lacks rows, they may have any member.
 
         Raises:
             QueryError: a member does not exist, or none begins with a prefix.
         """
+        if any(map(is_incomplete, warnings)):
+            return []
         problems: list[QueryProblem] = []
         notes: list[str] = []
         for argument, where in filters.items():

@@ -42,6 +42,11 @@ FOUND_MAX = 20
 CUBE = {"type": "string", "description": "The name of a cube, from list_cubes."}
 NAMES = {"type": "array", "items": {"type": "string"}}
 
+UNAVAILABLE = {
+    "type": "string",
+    "enum": ["fail", "partial"],
+    "description": "`partial` accepts a result that lacks rows. Send it only after a refusal, if the user agrees.",
+}
 TOOLS = (
     tool(
         "list_cubes",
@@ -61,6 +66,7 @@ TOOLS = (
             "cube": CUBE,
             "level": {"type": "string", "description": "The level, such as `city`."},
             "text": {"type": "string", "description": "A part of the member, in any case."},
+            "unavailable": UNAVAILABLE,
         },
         required=["cube", "level", "text"],
     ),
@@ -86,6 +92,7 @@ TOOLS = (
             "order": {**NAMES, "description": "Columns to sort by; `-revenue` begins with the largest."},
             "limit": {"type": "integer", "minimum": 1, "maximum": ROWS_MAX, "default": ROWS_DEFAULT},
             "time_zone": {"type": "string", "description": "The zone of days and of today, such as Europe/Vienna."},
+            "unavailable": UNAVAILABLE,
         },
         required=["cube", "measures"],
     ),
@@ -99,6 +106,7 @@ TOOLS = (
             "to": {"type": "object", "description": "Filters of the second period."},
             "where": {"type": "object", "description": "Filters for both periods, as in query_cube."},
             "levels": {**NAMES, "description": "The levels to look at; by default all others."},
+            "unavailable": UNAVAILABLE,
         },
         required=["cube", "measure", "from", "to"],
     ),
@@ -173,14 +181,14 @@ class CubeTools:
             "dataVersion": target.versions(),
         }
 
-    async def find_members(self, cube: str, level: str, text: str) -> Mapping[str, Any]:
+    async def find_members(self, cube: str, level: str, text: str, unavailable: str = "fail") -> Mapping[str, Any]:
         """Return the members that contain a text, those that begin with it first."""
         target, described = self._cube(cube)
         known: dict[object, None] = {}
         missing: list[ResultWarning] = []
         for name in _list_trees(described).get(level, [level]):
             read = self._access.check_members(cube, name)
-            listed = await target.members(name, limit=SEARCHED_MAX)
+            listed = await target.members(name, limit=SEARCHED_MAX, unavailable=unavailable)
             missing += [warning for warning in list_result_warnings(listed) if warning not in missing]
             own = [member for member in listed if member is not None]
             read.note(len(own))
@@ -207,6 +215,7 @@ class CubeTools:
         limit: int = ROWS_DEFAULT,
         time_zone: str | None = None,
         having: Mapping[str, Any] | None = None,
+        unavailable: str = "fail",
     ) -> Mapping[str, Any]:
         """Return rows, and the total of all rows."""
         _, described = self._cube(cube)
@@ -218,11 +227,14 @@ class CubeTools:
             "having": having or {},
             "order": sorting,
             "time-zone": time_zone,
+            "unavailable": unavailable,
         }
         query = self._manager.read(cube, {**document, "totals": "grand" if levels else "none", "limit": limit + 1})
         read = self._access.check_query(cube, query)
         cells = await self._manager.query(cube, query)
-        notes = await MemberCheck(self._manager, self._access, cube, time_zone).check({"where": query.filters})
+        notes = await MemberCheck(self._manager, self._access, cube, time_zone).check(
+            {"where": query.filters}, cells.missing
+        )
         read.note(len(cells))
         if having and levels:
             notes.append("`total` includes the groups that `having` leaves out.")
@@ -254,17 +266,20 @@ class CubeTools:
         measure: str,
         where: Mapping[str, Any] | None = None,
         levels: Sequence[str] = (),
+        unavailable: str = "fail",
         **periods: Mapping[str, Any],  # `from` is a word of Python
     ) -> Mapping[str, Any]:
         """Return the members that moved a measure between two periods."""
         _, described = self._cube(cube)
-        query = ChangeQuery(measure, periods["from"], periods["to"], where or {}, levels)
+        query = ChangeQuery(
+            measure, periods["from"], periods["to"], where or {}, levels, scope={"unavailable": unavailable}
+        )
         filters = {**query.where, **query.before, **query.after}
         read = self._access.check_query(cube, CubeQuery([measure], levels, filters))
         explanation = await explain_change(self._manager, cube, query)
         given = {"where": query.where, "from": query.before, "to": query.after}
         by_argument = {name: CubeQuery([measure], where=condition).filters for name, condition in given.items()}
-        notes = await MemberCheck(self._manager, self._access, cube).check(by_argument)
+        notes = await MemberCheck(self._manager, self._access, cube).check(by_argument, explanation.get("missing", ()))
         read.note(sum(len(level["members"]) for level in explanation["levels"]))
         unit = next(
             _describe_unit(description) for description in described["measures"] if description["name"] == measure

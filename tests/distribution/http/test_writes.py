@@ -155,6 +155,14 @@ def test_every_reader_must_ask_for_a_result_that_lacks_rows(nodes: Nodes, eve: h
     call = {"name": "query_cube", "arguments": {"cube": "world", **AMOUNT}}
     called = eve.post("/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call})
     assert (called.json()["result"]["isError"], "misplaced" in called.text) == (True, True)
+    for tool, arguments in {
+        "query_cube": AMOUNT,
+        "find_members": {"level": "currency", "text": "u"},
+        "explain_change": {"measure": "amount", "from": {"currency": "CHF"}, "to": {"currency": "USD"}},
+    }.items():
+        call = {"name": tool, "arguments": {"cube": "world", **arguments, **anyway}}
+        called = eve.post("/mcp", json={"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": call})
+        assert "misplaced" in called.json()["result"]["structuredContent"]["warning"], called.text
     with pytest.raises(ProblemError, match="misplaced"):
         client.cubes["world"].query_arrow("amount")
     with pytest.warns(UserWarning, match="misplaced"):
