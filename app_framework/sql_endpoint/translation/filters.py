@@ -13,7 +13,8 @@ from typing import Any
 
 from app_framework.database.engine.zone_rules import load_zone
 from app_framework.database.model.datatype import DataType
-from app_framework.olap.whole_days import read_bare_day
+from app_framework.database.model.nanoseconds import FineTimestamp
+from app_framework.olap.whole_days import TIMESTAMPS, read_bare_day
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, text_of, uncast
 from app_framework.sql_endpoint.translation.constants import Constants, reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
@@ -83,9 +84,9 @@ class FilterReader:
         if condition["class"] == "COMPARISON":
             return self._comparison(condition, wanted)
         if kind == "COMPARE_BETWEEN" and wanted:
-            name = self._level(condition["input"], is_range=True)
-            bounds = [self._value(name, condition[end]) for end in ("lower", "upper")]
-            return name, [] if None in bounds else {"from": bounds[0], "to": bounds[1]}
+            name, low = self._read_bound(condition["input"], "from", condition["lower"])
+            _, high = self._read_bound(condition["input"], "to", condition["upper"])
+            return name, {**low, **high} if low and high else []
         if kind == "COMPARE_IN":
             name = self._level(children[0])
             return name, _build_member_filter([self._value(name, child) for child in children[1:]], wanted)
@@ -107,11 +108,42 @@ class FilterReader:
         if kind in ("COMPARE_DISTINCT_FROM", "COMPARE_NOT_DISTINCT_FROM"):
             same = self._same(left, right)
             return same if (kind == "COMPARE_NOT_DISTINCT_FROM") == wanted else _negate_filter(same)
-        name = self._level(left, is_range=bool(bound))
-        value = self._value(name, right)
         if bound:
-            return name, [] if value is None else {bound if wanted else _NEGATED[bound]: value}
+            return self._read_bound(left, bound if wanted else _NEGATED[bound], right)
+        name = self._level(left)
+        value = self._value(name, right)
         return name, _build_member_filter([value], (kind == "COMPARE_EQUAL") == wanted)
+
+    def _read_bound(self, left: Node, bound: str, right: Node) -> LevelFilter:
+        """Return one end of a range. A date and a timestamp are compared as the days that pass."""
+        cast = uncast(left)
+        is_day = cast["class"] == "CAST" and str(cast["type_expr"].get("type_name")).upper() == "DATE"
+        name = self._level(cast["child"] if is_day else left, is_range=True)
+        family = self._type(name).family
+        if is_day and family not in ("date", *TIMESTAMPS):
+            raise Unfit
+        if not is_day and family != "date":
+            value = self._value(name, right)
+            return name, [] if value is None else {bound: value}
+        value = self._read_constant(right)
+        if isinstance(value, datetime):
+            value = value.astimezone(load_zone(self._zone)) if value.tzinfo else value
+            if value.time() != time() or isinstance(value, FineTimestamp):
+                bound = "above" if bound in ("from", "above") else "to"
+            value = value.date()
+        if value is None:
+            return name, []
+        if not isinstance(value, date) and (is_day or not isinstance(value, str)):
+            raise Unfit
+        return name, {bound: value}  # to a cube, a day is all of that day
+
+    def _read_constant(self, node: Node) -> object:
+        if reads_columns(node):
+            raise Unfit
+        try:
+            return self._constants.value(node)
+        except OverflowError:  # 'infinity' and other dates that Python does not have
+            raise Unfit from None
 
     def _same(self, left: Node, right: Node) -> LevelFilter:
         """Return the filter for `IS NOT DISTINCT FROM`, as which the parser also reads `IS TRUE` and `IS FALSE`."""
@@ -145,12 +177,8 @@ class FilterReader:
 
     def _value(self, name: str, node: Node) -> object:
         """Return the value that a level is compared with, in the type of the level if no comparison changes by that."""
-        if reads_columns(node):
-            raise Unfit
-        try:
-            value, kind = self._constants.value(node), self._type(name)
-        except OverflowError:  # 'infinity' and other dates that Python does not have
-            raise Unfit from None
+        value = self._read_constant(node)
+        kind = self._type(name)
         family = kind.family
         if day := read_bare_day(value, kind):  # in SQL, a day is its midnight
             return datetime.combine(day, time())
