@@ -10,12 +10,13 @@ from decimal import Decimal
 from math import isfinite
 from typing import TYPE_CHECKING, Any
 
-from app_framework._internal.text.relative_period import PeriodMembers, span_of
+from app_framework._internal.text.relative_period import span_of
 from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure
 from app_framework.olap.model.dimension import read_by
 from app_framework.olap.model.time_levels import is_above
+from app_framework.olap.period_members import PeriodMembers
 from app_framework.olap.query import AtPath, Between
 
 if TYPE_CHECKING:
@@ -65,6 +66,7 @@ _COMPUTED = (
 )
 _COLUMN = re.compile(r"(?:[\w.]+\.)?(?:d_|the_|calendar_?)?(?P<part>[a-z_]+?)(?:_?(?:number|num|no))?")
 _TRUNCATED = re.compile(r"date_?trunc\( ?'(?P<unit>\w+?)s?'")
+_OF_DAY = re.compile(r"date_?trunc\( ?'days?' ?, ?[\w.]+ ?\)")
 _OF_MONTH = re.compile(r"last_day\(|make_date\(.*, ?1 ?\)")
 _UNITS = ("day", "week", "month", "quarter", "year")
 _TIMES = ("date", "timestamp", "zoned")
@@ -100,9 +102,13 @@ class DayLevels:
             ignored: frozenset[str] = getattr(step, "ignored", frozenset())
             if len({level.full_name in ignored for level in (*self.levels, *finest.levels)}) > 1:
                 return False
-            if isinstance(step, Closing | Cumulative | DateShift | Shift) and is_above(step.level, self.levels[-1]):
-                return False
-        return True
+        return not self.is_below_walks(measures)
+
+    def is_below_walks(self, measures: Sequence[Measure]) -> bool:
+        """Return whether a measure looks back along a coarser level, where a range of dates loses its start."""
+        steps = (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
+        walks = (step for step in steps if isinstance(step, Closing | Cumulative | DateShift | Shift))
+        return any(is_above(walk.level, self.levels[-1]) for walk in walks)
 
     def filter_days(self, first: date, last: date) -> Between | AtPath:
         """Return the filter that keeps the days from `first` to `last`, which are whole units."""
@@ -264,6 +270,10 @@ class DateLevels:
         """Return the unit that each member of a level of dates or times stands for; "" for other levels."""
         own = self._as_dates(level)
         return own.unit if own else ""
+
+    def has_only_midnights(self, level: Level) -> bool:
+        """Return whether the members of a level of times are the beginnings of days."""
+        return _OF_DAY.fullmatch(self._spelling(level)) is not None
 
     def _has_days_of(self, days: DayLevels | None, times: DayLevels, aggregates: Sequence[AggregateMeasure]) -> bool:
         """Return whether a level has the dates of a level of timestamps, in every fact table that has these."""

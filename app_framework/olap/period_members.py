@@ -1,4 +1,4 @@
-"""The members that have exactly the days of a relative period, for a fact table without the date.
+"""The members that have exactly the days of a range, for a fact table without the date.
 
 A monthly budget has a value for ``this fiscal year`` only if the filter names that year, instead of its days. The
 calendar of the cube says which members these are, whatever its columns are called.
@@ -17,11 +17,12 @@ from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
-    from app_framework._internal.text.relative_period import PeriodMembers
     from app_framework.database.model.rows import Row
     from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Level
 
+PeriodMembers = tuple[str, tuple[tuple[object, ...], ...]]
+"""The first level of a hierarchy, and its shortest paths that have exactly the days of a period."""
 DAYS_MAX = 20_000
 """The most days of a period whose members are looked up, about 55 years. A longer one stays a range of dates."""
 _AROUND = timedelta(400)

@@ -58,7 +58,7 @@ def has_only(plan: QueryPlan, parts: Collection[str]) -> bool:
 def write_query_key(query: CubeQuery) -> str | None:
     """Return a text that is the same only for queries with the same plan; None if the plan must not be remembered.
 
-    Neither `==` nor JSON would do: one confuses 1 and true, and the other lacks the members of a period.
+    Neither `==` nor JSON would do: one confuses 1 and true, and the other lacks the periods of a range.
 
     >>> from app_framework.olap import CubeQuery
     >>> len({write_query_key(CubeQuery(["n"], where={"paid": value}, timeout=value + 1)) for value in (1, True, 1)})
@@ -67,7 +67,8 @@ def write_query_key(query: CubeQuery) -> str | None:
     if is_long(query):
         return None
     try:
-        key = "".join([_write(getattr(query, name)) for name in query.__slots__ if name not in _CHOOSING_DATA])
+        names = query.__dataclass_fields__  # also those of a subclass
+        key = "".join([_write(getattr(query, name)) for name in names if name not in _CHOOSING_DATA])
     except (TypeError, ValueError, RecursionError):
         return None
     return key if len(key) <= KEY_CHARS_MAX else None

@@ -12,8 +12,18 @@ from dataclasses import replace
 from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.aggregation import SINGLE_VALUE
 from app_framework.olap.model.calculation import AnyCalculation, At, Lookup, Per, Shift
-from app_framework.olap.model.cube_model import CalculatedMeasure, Measure, built_on
-from app_framework.olap.model.dimension import AnyOf, Condition, Level, Predicate, Slice, Subtrees, place_of, read_by
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, built_on
+from app_framework.olap.model.dimension import (
+    AnyOf,
+    Condition,
+    Level,
+    Predicate,
+    Slice,
+    Subtrees,
+    place_of,
+    read_by,
+    restore_ranges,
+)
 from app_framework.olap.model.time_levels import is_along
 from app_framework.olap.planner.cuboids import Cuboid, Key
 from app_framework.olap.planner.derivations.demand import list_calculations, refuse_measures
@@ -61,8 +71,12 @@ def _move_to_member(
     without = []
     instead = []
     for filter_ in filters:
-        levels = read_by(filter_)
+        written = restore_ranges(filter_)
+        levels = read_by(written)
         if not all(level.full_name in replaced for level in levels):
+            # Periods would hide a picked cell outside them, which a range of days does not.
+            if picked and written != filter_ and _has_levels(at.of, levels, known):
+                instead.append((filter_, written))
             continue
         joined = compared & {place_of(level) for level in levels if level.full_name not in at.ignored}
         if joined and not isinstance(filter_, Slice):
@@ -76,6 +90,12 @@ def _move_to_member(
     levels = tuple(read_by(condition)[0] for condition in picked)
     cell = replace(measure, name=f"#cell {measure.name}", calculation=Per(at.of, levels, SINGLE_VALUE, picked=picked))
     return [cell, replace(measure, calculation=replace(at, of=cell.name))]
+
+
+def _has_levels(name: str, levels: Sequence[Level], known: Mapping[str, Measure]) -> bool:
+    """Return whether all fact tables behind a measure have some levels."""
+    aggregates = (measure for measure in built_on([name], known) if isinstance(measure, AggregateMeasure))
+    return not any(level.full_name in aggregate.lacks for aggregate in aggregates for level in levels)
 
 
 def _reads_other_members(step: AnyCalculation, level: Level) -> bool:

@@ -22,7 +22,7 @@ from app_framework.olap.model.calculation import (
     Shift,
 )
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, uses_of
-from app_framework.olap.model.dimension import Condition, Level, place_of, read_by
+from app_framework.olap.model.dimension import Condition, Level, list_named_levels, place_of, read_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,7 @@ def _move(place: _Place, calculation: AnyCalculation) -> _Place:
         own = calculation.per if isinstance(calculation, Closing) else ()
         place = replace(place, levels=tuple(dict.fromkeys((*place.levels, calculation.level, *own))))
     ignored: frozenset[str] = getattr(calculation, "ignored", frozenset())
-    held = (one for one in place.conditions if not all(level.full_name in ignored for level in read_by(one)))
+    held = (one for one in place.conditions if not all(level.full_name in ignored for level in list_named_levels(one)))
     return replace(place, conditions=tuple(held))
 
 

@@ -12,7 +12,7 @@ from datetime import date, timedelta
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import TIMES, TimeWindow
-from app_framework.olap.model.dimension import Condition, Level, Predicate, WholeDays, read_by
+from app_framework.olap.model.dimension import Condition, Level, Predicate, WholeDays, list_named_levels, read_by
 from app_framework.olap.model.time_levels import decides, divides, is_placed
 from app_framework.olap.query import Between, In
 
@@ -33,11 +33,16 @@ def left_behind(
         is_moved: whether the cells have the days of another period, which may lie before the start of a filter.
     """
     path = tuple(shown)
-    passed = {level.full_name for level in path if level.date or not is_placed(path)} | walk.ignored
+    passed = {level.full_name for level in path if level.date or not is_placed(path)}
     keeps_start = isinstance(walk, Shift) and _looks_ahead(walk) and not is_moved
+
+    def is_passed(levels: Iterable[Level]) -> bool:
+        return all(level.full_name in passed or decides(path, level) for level in levels)
+
     found: dict[Condition, Condition | None] = {}
     for condition in filters:
-        if all(level.full_name in passed or decides(path, level) for level in read_by(condition)):
+        named = [level for level in list_named_levels(condition) if level.full_name not in walk.ignored]
+        if is_passed(named) or is_passed(read_by(condition)):
             found[condition] = None
         elif (dates := _find_dates_below(condition, walk)) is not None:
             end = None if _looks_ahead(walk) else _move_end(dates, moves)

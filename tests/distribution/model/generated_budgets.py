@@ -127,7 +127,7 @@ def _define_part(whole, table):
     return part | {"calendars": ["days"]} if has_table and whole.is_declared else part
 
 
-def prepare(folder, wholes=WHOLES):
+def prepare(folder, wholes=WHOLES, measures=lambda whole: {}):
     """Return the runner of a node with some wholes. The group `south` reads only the rows of this shop."""
     (folder / "days.csv").write_text(_write_days())
     tables = {"days": {"source": {"csv": "days.csv"}, "key": "key"}}
@@ -143,7 +143,7 @@ def prepare(folder, wholes=WHOLES):
                 references.append(f"{name}.key -> days.key")
         order = sorted(MEASURES, reverse=not whole.is_budget_first)
         parts = {whole.part(table): _define_part(whole, table) for table in order}
-        cubes[whole.name] = {"dimensions": {"Shop": ["shop"]}, "parts": parts}
+        cubes[whole.name] = {"dimensions": {"Shop": ["shop"]}, "parts": parts, "measures": measures(whole)}
         rules.append({"cube": whole.name, "groups": ["staff"]})
         rules.append({"cube": whole.name, "groups": ["south"], "where": {"shop": "south"}})
     return _write_settings(folder, {"tables": tables, "references": references}, cubes, rules)

@@ -307,3 +307,39 @@ def test_a_description_names_no_hidden_level(tmp_path):
         for path in ("/cubes/shop", "/cubes/selling", "/studio/cubes/shop"):
             response = http.get(path, headers={"Authorization": f"Bearer {token}"}).raise_for_status()
             assert "Label.Label" not in response.text
+
+
+@pytest.fixture(scope="module")
+def timed(tmp_path_factory):
+    def use_timestamps(shop):
+        del shop["dimensions"]["Time"]
+        levels = {"year": "year(ts)", "month": "month(ts)", "date": "cast(ts as date)", "ts": "ts"}
+        shop["parts"]["selling"]["dimensions"]["Time"] = {"levels": levels}
+
+    folder = tmp_path_factory.mktemp("timed")
+    runner = prepare(folder, use_timestamps)
+    rows = ["tea,2025-01-10 08:00:00,40", "milk,2025-01-31 23:59:59.5,30", "bread,2025-02-01 00:00:00,20"]
+    (folder / "sales.csv").write_text("\n".join(["item,ts,amount", *rows]))
+    with runner.run() as context, httpx.Client(base_url=context.addresses["http"], trust_env=False) as http:
+        yield http
+
+
+@pytest.mark.parametrize(
+    ("condition", "row"),
+    [
+        ("ts >= '2025-01-01' and ts < '2025-02-01'", [70, 85]),
+        ("ts >= timestamptz '2025-01-01 01:00+01' and ts < timestamp '2025-02-01 00:00:00.000'", [70, 85]),
+        ("ts between '2025-01-01' and '2025-01-31 23:59:59.999999'", [70, 85]),
+        ("ts between '2025-01-01' and '2025-01-31 23:59:59'", [40, None]),
+        ("ts <= '2025-02-01'", [90, None]),
+        ("ts::date between '2025-01-01' and '2025-01-31'", [70, 85]),
+        ("not cast(ts as date) <= date '2025-01-31'", [20, 25]),
+        ("ts::date < timestamp '2025-01-31 12:00'", [70, 85]),
+        ("date <= timestamp '2025-01-31 23:59:59'", [70, 85]),
+        ("date >= timestamp '2025-01-31 00:00:01'", [20, 25]),
+    ],
+)
+def test_a_range_of_whole_months_in_sql_has_a_budget(timed, condition, row):
+    filtered = f"sum(sold) filter (where {condition}), sum(target) filter (where {condition})"
+    for sql in (f"select sum(sold), sum(target) from shop where {condition}", f"select {filtered} from shop"):
+        assert timed.post("/sql", json={"sql": sql}).json()["rows"] == [row]

@@ -10,7 +10,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calculation import AnyCalculation, At, Closing, Filtered, LastMember, Shift
 from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure, applications_of, built_on
-from app_framework.olap.model.dimension import Condition, Level, read_by
+from app_framework.olap.model.dimension import Condition, Level, list_named_levels, read_by
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Demand:
         """Return the filters that are only on some levels, given by their full names."""
         if not ignored:
             return ()
-        return tuple(one for one in self.filters if all(level.full_name in ignored for level in read_by(one)))
+        return tuple(one for one in self.filters if all(level.full_name in ignored for level in list_named_levels(one)))
 
     def list_calculations(self, name: str) -> list[AnyCalculation]:
         """Return the calculations of a measure and of all that it is computed from."""
