@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import date
 from itertools import count
+from typing import Any
 
 import duckdb
 
@@ -79,8 +81,8 @@ class CubeQueryBuilder:
                 if before is None:
                     self.where[levels[name]] = filter_
                     continue
-                if isinstance(before, dict) and isinstance(filter_, dict) and _are_apart(before, filter_):
-                    self.where[levels[name]] = {**before, **filter_}
+                if isinstance(before, dict) and isinstance(filter_, dict) and (both := _join_bounds(before, filter_)):
+                    self.where[levels[name]] = both
                     continue
                 if self.cube.has_many(name):
                     _, self.where[levels[name]] = intersect_filters([(name, before), found])
@@ -151,7 +153,19 @@ def is_beyond_cubes(node: Node) -> bool:
     return not node.get(AGGREGATE) and (bool(schema) or name not in _OF_CUBES)
 
 
-def _are_apart(before: Mapping[str, object], after: Mapping[str, object]) -> bool:
-    """Return whether two filters are a lower and an upper bound."""
-    ends = [{"from": "low", "above": "low", "to": "high", "below": "high"}.get(key, "") for key in (*before, *after)]
-    return "" not in ends and len({*ends}) == len(ends)
+def _join_bounds(before: Mapping[str, Any], after: Mapping[str, Any]) -> Filter:
+    """Return the range that passes two ranges, None for other filters. Of two days or times, the tighter one stays."""
+    bounds = [*before.items(), *after.items()]
+    lows = [(value, key == "above", key) for key, value in bounds if key in ("from", "above")]
+    highs = [(value, key == "to", key) for key, value in bounds if key in ("to", "below")]
+    if len(lows) + len(highs) < len(bounds):
+        return None
+    joined = {}
+    for ends, choose in ((lows, max), (highs, min)):
+        kinds = {(type(value), getattr(value, "tzinfo", None) is None) for value, _, _ in ends}
+        if len(ends) > 1 and (len(kinds) > 1 or not isinstance(ends[0][0], date)):
+            return None
+        if ends:
+            value, _, key = choose(ends)
+            joined[key] = value
+    return joined
