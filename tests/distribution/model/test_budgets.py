@@ -346,3 +346,18 @@ def test_a_range_of_whole_months_in_sql_has_a_budget(timed, condition, row):
     filtered = f"sum(sold) filter (where {condition}), sum(target) filter (where {condition})"
     for sql in (f"select sum(sold), sum(target) from shop where {condition}", f"select {filtered} from shop"):
         assert timed.post("/sql", json={"sql": sql}).json()["rows"] == [row]
+
+
+def test_the_cached_budget_of_a_fiscal_range_in_the_model_follows_commits(tmp_path):
+    def use_fiscal_months(shop):
+        del shop["dimensions"]["Time"]
+        for part, column, more in [("selling", "day", {"date": "day"}), ("planning", "month", {})]:
+            levels = {name: f"{name}({column} + INTERVAL 6 MONTH)" for name in ("year", "month")}
+            shop["parts"][part]["dimensions"]["Time"] = {"levels": levels | more}
+        shop["measures"]["later"] = {"filter": "target", "where": {"date": {"from": "2025-02-01"}}}
+
+    with serve(tmp_path, use_fiscal_months) as http:
+        assert ask(http, ["later"])["rows"] == ask(http, ["later"])["rows"] == [[25]]
+        row = {"family": "food", "month": "2027-03-01", "target": 100}
+        http.post("/database/tables/budget/rows", json=[row]).raise_for_status()
+        assert ask(http, ["later"])["rows"] == [[125]]
