@@ -35,6 +35,7 @@ COMMANDS = {
     "backup": LazyCommand(".commands.backup", "Back up a running node or cluster, or list its backups."),
     "restore": LazyCommand(".commands.restore", "Restore backups at ADDRESS into a running node or cluster."),
     "tasks": LazyCommand(".commands.tasks", "Manage tasks that send documents to other systems and tables."),
+    "streams": LazyCommand(".commands.streams", "List and dismiss the messages that tables have rejected."),
     "messages": LazyCommand(".commands.messages", "List waiting events, and retry or discard dead letters."),
     "migrate": LazyCommand(".commands.migrate", "Apply, create and check relational database migrations."),
     "engines": LazyCommand(".commands.engines", "Check external query engines, such as PostgreSQL."),

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from app_framework.feeds.directory import DirectoryFeed as DirectoryFeed
     from app_framework.feeds.feed import Feed as Feed, FeedState as FeedState
     from app_framework.feeds.folder import Folder as Folder
+    from app_framework.feeds.streams.tables import StreamTables as StreamTables
     from app_framework.feeds.subject import FeedOverloadedError as FeedOverloadedError, SubjectFeed as SubjectFeed
 
 lazy_exports(
@@ -22,6 +23,7 @@ lazy_exports(
         "app_framework.feeds.directory": ["DirectoryFeed"],
         "app_framework.feeds.feed": ["Feed", "FeedState"],
         "app_framework.feeds.folder": ["Folder"],
+        "app_framework.feeds.streams.tables": ["StreamTables"],
         "app_framework.feeds.subject": ["FeedOverloadedError", "SubjectFeed"],
     },
 )

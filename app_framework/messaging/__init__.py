@@ -41,6 +41,7 @@ if TYPE_CHECKING:
         RemoteError as RemoteError,
         StreamBrokenError as StreamBrokenError,
     )
+    from app_framework.messaging.jetstream.streams import Streams as Streams
     from app_framework.messaging.memory import MemoryNetwork as MemoryNetwork
     from app_framework.messaging.messenger import Messenger as Messenger
     from app_framework.messaging.messengers import (
@@ -90,6 +91,7 @@ lazy_exports(
             "RemoteError",
             "StreamBrokenError",
         ],
+        "app_framework.messaging.jetstream.streams": ["Streams"],
         "app_framework.messaging.memory": ["MemoryNetwork"],
         "app_framework.messaging.messenger": ["Messenger"],
         "app_framework.messaging.messengers": ["Messengers", "UnknownMessengerError"],

@@ -29,6 +29,7 @@ from app_framework.boot import (
     on_condition,
     on_missing_component,
     on_module,
+    on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import core_of
@@ -55,9 +56,13 @@ from app_framework.security.node_certificate import NodeCertificate
 from app_framework.security.tls import TlsFiles
 
 if TYPE_CHECKING:
+    from app_framework.messaging.jetstream.streams import Streams
     from app_framework.messaging.nats_bus import NatsBus
 
-lazy_exports(globals(), {"app_framework.messaging.nats_bus": ["NatsBus"]})
+lazy_exports(
+    globals(),
+    {"app_framework.messaging.jetstream.streams": ["Streams"], "app_framework.messaging.nats_bus": ["NatsBus"]},
+)
 
 _logger = logging.getLogger(__name__)
 
@@ -200,6 +205,16 @@ class MessagingAutoConfiguration:
         """The default messenger of the node."""
         return messengers.default
 
+    @bean(on_component(Messengers), on_property("nats.streams"))
+    async def streams(self, messengers: Messengers, environment: Environment) -> AsyncIterator[Streams]:
+        """Creates the declared streams, and publishes to them."""
+        from app_framework.messaging.jetstream.streams import Streams
+
+        streams = Streams(messengers.for_streams, environment.bind(NatsProperties).streams)
+        await streams.open()
+        yield streams
+        await streams.close()
+
     @bean(on_component(Messengers))
     def message_drain(
         self, messengers: Messengers, properties: MessagingProperties, environment: Environment
@@ -262,8 +277,10 @@ def nats_is_configured(context: ConditionContext) -> Outcome:
     if canonical_name(wanted) == "nats":
         why = "found" if environment.contains("messaging.type") else "found a section cluster, which means"
         return Outcome(True, f"{why} messaging.type={wanted}", environment.origin("messaging.type"))
-    if environment.contains("nats.servers") or str(environment.get("nats.embedded")).lower() in _TRUE:
+    if environment.get("nats.servers") or str(environment.get("nats.embedded")).lower() in _TRUE:
         return Outcome(True, "found its servers", environment.origin("nats"))
+    if environment.contains("nats.streams") and not environment.contains("messaging.type"):
+        return Outcome(True, "found its streams", environment.origin("nats.streams"))
     return Outcome(False, f"found messaging.type={wanted}", remedy="set messaging.type to nats")
 
 
@@ -294,6 +311,7 @@ class NatsAutoConfiguration:
             name=("nats-" + re.sub(r"[^A-Za-z0-9._-]", "-", context.node_name)[:100]),
             port=properties.port,
             message_bytes_max=properties.max_message_size,
+            stream_bytes=properties.stream_bytes,
         )
         try:
             await embedded.start(properties.start_timeout.total_seconds())

@@ -120,17 +120,20 @@ class MemoryRouter:
             if bus in buses:
                 buses.remove(bus)
 
-    def route(self, sender: MemoryBus, message: Message) -> None:
-        """Deliver a message to the subscribers of its subject. If there are none, respond to the sender."""
+    def route(self, sender: MemoryBus, message: Message, inbox: str = "") -> None:
+        """Deliver a message to the subscribers of its subject. If there are none, respond to the sender.
+
+        With an `inbox`, the subscribers of that get it, as they get the messages of a stream.
+        """
         with self.lock:
             now_s = asyncio.get_running_loop().time()
             self._note(now_s, "sent", sender.name, "", message)
             if self.on_message is not None:
                 self.on_message(sender.name, message)
-            receivers = self._receivers(sender, message.subject, now_s)
+            receivers = self._receivers(sender, inbox or message.subject, now_s)
             for receiver in receivers:
                 self._send(sender, receiver, message, now_s)
-            if not receivers and message.reply:
+            if not receivers and message.reply and not inbox:
                 response = Message(message.reply, b"", NO_RESPONDERS)
                 for receiver in self._receivers(sender, response.subject, now_s):
                     receiver.offer(response)

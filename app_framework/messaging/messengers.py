@@ -76,6 +76,11 @@ class Messengers:
         """The names of the existing messengers."""
         return tuple(self._by_name)
 
+    @property
+    def for_streams(self) -> Messenger:
+        """The messenger that reaches JetStream. Without NATS it is the default one, on which tests simulate that."""
+        return self._by_name.get("nats", self.default)
+
     def get(self, name: str = "") -> Messenger:
         """Return the messenger with a name or alias, regardless of case, or the default one for an empty name.
 

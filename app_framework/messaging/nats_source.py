@@ -22,6 +22,8 @@ from app_framework.messaging.server_config import NatsServerSettings
 _logger = logging.getLogger(__name__)
 
 _KEY_BYTES = 32
+STORING_NAME = "streams"
+"""The name of a server with streams. Their folder has that name, so they stay when the node gets another one."""
 
 
 @dataclass(eq=False, repr=False)
@@ -37,6 +39,7 @@ class EmbeddedNats:
     name: str  # the name of the server
     port: int = 0  # the port for clients; 0 for a free one, which is then reused
     message_bytes_max: int = defaults.NATS_MESSAGE_BYTES_MAX  # the maximum size of a message
+    stream_bytes: int = 0  # the room for declared streams; 0 for a server without JetStream
     _server: NatsServer | None = field(default=None, init=False)
     _tasks: BackgroundTasks = field(default_factory=lambda: BackgroundTasks("the nats-server"), init=False)
 
@@ -90,11 +93,13 @@ class EmbeddedNats:
 
     async def _started(self, stored: _StoredValues, port: int, timeout_s: float) -> NatsServer:
         settings = NatsServerSettings(
-            self.name,
+            STORING_NAME if self.stream_bytes else self.name,
             self.directory / "server",
             NatsCredentials.derive(stored.key),
             client_port=port,
             message_bytes_max=self.message_bytes_max,
+            jetstream=bool(self.stream_bytes),
+            stream_bytes=self.stream_bytes,
         )
         server = NatsServer(settings, self.binary)
         await server.start(timeout_s)

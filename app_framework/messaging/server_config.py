@@ -44,6 +44,7 @@ class NatsServerSettings:
         message_bytes_max: the maximum size of a message, including headers.
         pending_bytes_max: the maximum size of data waiting for a slow client, after which it is disconnected.
         store_bytes_max: the maximum size of streams on disk.
+        stream_bytes: the further room on disk that the streams of the application reserve.
         memory_bytes_max: the maximum size of streams in memory.
         connections_max: the maximum number of clients.
         route_tls: the files with which servers encrypt routes and identify each other; None for routes in plain.
@@ -64,6 +65,7 @@ class NatsServerSettings:
     message_bytes_max: int = defaults.NATS_MESSAGE_BYTES_MAX
     pending_bytes_max: int = 128 << 20
     store_bytes_max: int = 2 << 30
+    stream_bytes: int = 0
     memory_bytes_max: int = 64 << 20
     connections_max: int = 1024
     route_tls: TlsFiles | None = None
@@ -148,7 +150,7 @@ def _configure_jetstream(settings: NatsServerSettings) -> Mapping[str, Any]:
     return {
         "store_dir": str(settings.directory / "store" / settings.name),
         "max_memory_store": settings.memory_bytes_max,
-        "max_file_store": settings.store_bytes_max,
+        "max_file_store": settings.store_bytes_max + settings.stream_bytes,
         "sync_interval": "always",
     }
 

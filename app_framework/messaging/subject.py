@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import lru_cache
+from itertools import zip_longest
 from types import MappingProxyType
 
 from app_framework.errors import UserError
@@ -82,6 +83,22 @@ def words_match(pattern: tuple[str, ...], subject: list[str]) -> bool:
         if position >= len(subject) or word not in {"*", subject[position]}:
             return False
     return len(pattern) == len(subject)
+
+
+def overlap(pattern: str, other: str) -> bool:
+    """Return whether some subject matches two patterns.
+
+    >>> overlap("a.*.c", "a.b.>"), overlap("a.>", "a"), overlap("a.*", "b.*")
+    (True, False, False)
+    """
+    for word, other_word in zip_longest(pattern.split("."), other.split(".")):
+        if word is None or other_word is None:
+            return False
+        if ">" in (word, other_word):
+            return True
+        if word != other_word and "*" not in (word, other_word):
+            return False
+    return True
 
 
 def literal_prefix(pattern: str) -> str:

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
         UnsettledError as UnsettledError,
     )
     from app_framework.testing.nodes.simulated_node import NodeIsDownError as NodeIsDownError
+    from app_framework.testing.streams.stream import StreamTester as StreamTester
 
 lazy_exports(
     globals(),
@@ -68,5 +69,6 @@ lazy_exports(
             "UnsettledError",
         ],
         "app_framework.testing.nodes.simulated_node": ["NodeIsDownError"],
+        "app_framework.testing.streams.stream": ["StreamTester"],
     },
 )

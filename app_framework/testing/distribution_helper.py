@@ -46,6 +46,7 @@ from app_framework.testing.nodes.errors import UnknownNodeError, UnsettledError
 from app_framework.testing.nodes.network_faults import NamedNode, NetworkFaults
 from app_framework.testing.nodes.simulated_node import NodeProcess
 from app_framework.testing.simulation.event_loop import ProcessLoop
+from app_framework.testing.streams import STREAM_SERVER
 from app_framework.testing.virtual_time import LoopClock
 
 if TYPE_CHECKING:  # methods import what cubes need, because that takes longer than the start of a cluster
@@ -60,6 +61,7 @@ if TYPE_CHECKING:  # methods import what cubes need, because that takes longer t
     from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
     from app_framework.testing.cubes.cube_tester import CubeTester
     from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, QueryNode
+    from app_framework.testing.streams.stream import StreamServer, StreamTester
 
 T = TypeVar("T")
 SETTLE_TIMEOUT_S = 60.0
@@ -104,6 +106,7 @@ class DistributionTestHelper(NetworkFaults):
         self.random = Random(f"test {seed}")  # noqa: S311 (random choices of tests, not a secret)
         self._chosen_faults = faults
         self._cluster: ApplicationCluster | None = None
+        self._stream_server: StreamServer | None = None
         self.limits = limits or DistributionLimits()
         self.store = LocalConsensusStore(None)
         # Engines of killed processes are closed at the end of the test.
@@ -153,6 +156,22 @@ class DistributionTestHelper(NetworkFaults):
         cluster.start(settings.names)
         self.settle()
         return tuple(cluster.nodes.values())
+
+    def stream(self, name: str, subjects: str | Sequence[str]) -> StreamTester:
+        """Create a JetStream stream for the tables of a `cluster`, before that starts.
+
+        Its server is on the network of the nodes, where faults can name it as ``"nats"``.
+
+        Args:
+            name: the name of the stream.
+            subjects: its subjects, with wildcards.
+        """
+        from app_framework.testing.streams.stream import StreamTester
+
+        if self._cluster is not None:
+            raise ValueError("call `stream` before `cluster`, whose nodes connect to its server when they start")
+        self._stream_server = self._stream_server or self._new_stream_server()
+        return StreamTester(self._stream_server, name, [subjects] if isinstance(subjects, str) else subjects)
 
     @property
     def leader(self) -> ApplicationNode | None:
@@ -300,7 +319,7 @@ class DistributionTestHelper(NetworkFaults):
 
     def kill(self, node: NamedNode | str | None) -> None:
         """Kill the process of a node, like ``kill -9``. Its data remains, and its data cube is still required."""
-        name = self._known(node)
+        name = self._find_process(node)
         self._note_fault(f"kill {name}")
         self._processes[name].kill()
         self._held.discard(name)
@@ -314,7 +333,7 @@ class DistributionTestHelper(NetworkFaults):
 
         Then wait until the nodes have discovered each other.
         """
-        name = self._known(node)
+        name = self._find_process(node)
         if self._processes[name].alive:
             self.kill(name)
         self._note_fault(f"restart {name}")
@@ -585,6 +604,8 @@ class DistributionTestHelper(NetworkFaults):
         """Stop all nodes and release all resources."""
         if self._cluster is not None:
             self._cluster.close()
+        if self._stream_server is not None:
+            self._stream_server.close()
         self._cubes.close()
         self._oracles.close()
         self.store.close_now()
@@ -597,7 +618,20 @@ class DistributionTestHelper(NetworkFaults):
         from app_framework.testing.clusters.simulated_cluster import SimulatedCluster
 
         self._loop.refuse_async_test()
+        if self._stream_server is None and any(settings.has(name, "nats.streams") for name in settings.names):
+            self._stream_server = self._new_stream_server()
+        if self._stream_server is not None and STREAM_SERVER in settings.names:
+            raise ValueError(f"{STREAM_SERVER!r} is the server of the streams; give the node another name")
         return SimulatedCluster(settings, self._loop, self.network, self.seed)
+
+    def _new_stream_server(self) -> StreamServer:
+        from app_framework.testing.streams.simulated_server import SimulatedStreamServer
+
+        def read_time_s() -> float:
+            skipped_s = self._simulated_cluster("stream").machine.skipped_s if self._cluster else 0.0
+            return self.clock.now().timestamp() + skipped_s
+
+        return SimulatedStreamServer(self.network, self._run, read_time_s)
 
     def _application_cluster(self, what: str) -> ApplicationCluster:
         if self._cluster is None:
@@ -616,16 +650,36 @@ class DistributionTestHelper(NetworkFaults):
         return cast("SimulatedCluster", self._application_cluster(what))
 
     def _sleep(self, seconds: float) -> None:
+        self._run(asyncio.sleep(seconds))
+
+    def _run(self, work: Coroutine[Any, Any, T]) -> T:
         if self._cluster is None:
-            self._loop.run_until_complete(asyncio.sleep(seconds))
-        else:
-            self._simulated_cluster("advance").machine.wait(asyncio.sleep(seconds))
+            return self._loop.run_until_complete(work)
+        return self._simulated_cluster("advance").machine.wait(work)
 
     def _unsettled(self) -> list[str]:
         waiting = list(self._cubes.unsettled())
         if self._cluster is not None and not any(any(rule.values()) for rule in self._rules.values()):
+            waiting += self._list_unread_streams(self._cluster)
             waiting += self._cluster.unsettled()
         return waiting
+
+    def _list_unread_streams(self, cluster: ApplicationCluster) -> list[str]:
+        """Return a sentence for each running node that can reach a stream, and has not read it to its end."""
+        server = self._stream_server
+        if server is None or not server.is_running:
+            return []
+        unread = []
+        for name in filter(self._reaches_streams, cluster.nodes):
+            status = cluster.status_of(name)
+            for stream, position in (status.streams if status else {}).items():
+                state = server.request(f"$JS.API.STREAM.INFO.{stream}", b"", {}).get("state")
+                if state is not None and position != state["last_seq"]:
+                    unread.append(f"{name} has not read stream {stream} to its end")
+        return unread
+
+    def _reaches_streams(self, node: str) -> bool:
+        return self.network.reaches(node, STREAM_SERVER) and self.network.reaches(STREAM_SERVER, node)
 
     def _note_fault(self, text: str) -> None:
         if self._cluster is not None:
@@ -648,14 +702,19 @@ class DistributionTestHelper(NetworkFaults):
         return {**self._cubes.processes, **(self._cluster.processes if self._cluster else {})}
 
     def _names(self) -> tuple[str, ...]:
-        return tuple(self._processes)
+        return (*self._processes, *([STREAM_SERVER] if self._stream_server else []))
 
     def _known(self, node: NamedNode | str | None) -> str:
         if node is None:
             raise ValueError("no node is given. During an election, wait with `until(lambda: distribution.leader)`")
         name = node if isinstance(node, str) else node.name
-        if name not in self._processes:
+        if name not in self._names():
             raise UnknownNodeError(name, near_matches(name, self._processes))
+        return name
+
+    def _find_process(self, node: NamedNode | str | None) -> str:
+        if (name := self._known(node)) not in self._processes:
+            raise ValueError(f"{name!r} is the server of the streams; use `kill_server` and `start_server` of a stream")
         return name
 
     def _commit(self, node: DataNode | str, change: Change, branch: str, *, wait: bool) -> Commit:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NoReturn, cast
 
 from app_framework.testing.distribution_helper import DistributionTestHelper
 from app_framework.testing.nodes.errors import NotOnRealNodesError
@@ -23,6 +23,7 @@ from app_framework.testing.nodes.real_process import RealProcess
 if TYPE_CHECKING:
     from app_framework.testing.clusters.cluster import ApplicationCluster
     from app_framework.testing.clusters.settings import ClusterSettings
+    from app_framework.testing.streams.real_server import RealStreamServer
 
 
 class RealDistribution(DistributionTestHelper):
@@ -90,13 +91,23 @@ class RealDistribution(DistributionTestHelper):
     def _new_cluster(self, settings: ClusterSettings) -> ApplicationCluster:
         from app_framework.testing.clusters.real_cluster import RealCluster
 
+        if self._stream_server is not None:
+            settings.stream_server = cast("RealStreamServer", self._stream_server).properties
         return RealCluster(settings, self._folder)
+
+    def _new_stream_server(self) -> RealStreamServer:
+        from app_framework.testing.streams.real_server import RealStreamServer
+
+        return RealStreamServer(self._folder / "streams.nats")
+
+    def _reaches_streams(self, node: str) -> bool:
+        return self._real(node).alive and not self._real(node).paused
 
     def _simulated_cluster(self, what: str) -> NoReturn:
         raise NotOnRealNodesError(f"`{what}`")
 
     def _real(self, node: NamedNode | str) -> RealProcess:
-        process = self._processes[self._known(node)]
+        process = self._processes[self._find_process(node)]
         assert isinstance(process, RealProcess)
         return process
 

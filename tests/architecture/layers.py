@@ -119,7 +119,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "cluster": ("state", "store", "backends", "membership", "http"),
     "database": (
         *("bounds", "model", "expressions", "engine", "versions"),
-        *("files", "parsing", "reading", "commits", "lakes", "loading", "feeding", "http"),
+        *("files", "parsing", "reading", "commits", "lakes", "loading", "feeding", "streams", "http"),
     ),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "backup", "http"),
     "olap": (
@@ -127,7 +127,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
         *("builder", "access", "aggregates", "scenarios", "continuous", "partial", "http"),
     ),
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
-    "testing": ("simulation", "application", "cubes", "nodes", "clusters"),
+    "testing": ("simulation", "application", "cubes", "nodes", "clusters", "streams"),
 }
 """The stages of the large packages. A sub-package imports only those before it."""
 

@@ -69,6 +69,7 @@ class EmbeddedBackend(ClusterBackend):
         advertise: the host under which other nodes reach them; `host` if not given.
         certificate: the certificate of this node for the others; None for connections in plain.
         start_timeout_s: the time for the start of a server.
+        stream_bytes: the room that voting servers have for the streams of the application.
     """
 
     quorum_place: StoreKind = "jetstream"
@@ -81,7 +82,9 @@ class EmbeddedBackend(ClusterBackend):
         advertise: str = "",
         certificate: NodeCertificate | None = None,
         start_timeout_s: float = NATS_START_TIMEOUT_S,
+        stream_bytes: int = 0,
     ) -> None:
+        self._stream_bytes = stream_bytes
         self._directory = directory
         self._binary = binary
         self._host = host
@@ -123,6 +126,7 @@ class EmbeddedBackend(ClusterBackend):
                 identity.ports,
                 self._tls,
                 self._start_timeout_s,
+                self._stream_bytes,
             )
         elif self._cluster != identity.cluster_uid:
             await self._leave()

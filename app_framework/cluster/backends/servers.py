@@ -37,6 +37,7 @@ class ServerSet:
         ports: the ports that they had before, by slot.
         tls: the files for encrypted routes. The clients, which are this node, then connect over loopback.
         start_timeout_s: the time for the start of a server.
+        stream_bytes: the room that voting servers have for the streams of the application.
     """
 
     def __init__(
@@ -48,7 +49,9 @@ class ServerSet:
         ports: Mapping[str, int],
         tls: TlsFiles | None = None,
         start_timeout_s: float = NATS_START_TIMEOUT_S,
+        stream_bytes: int = 0,
     ) -> None:
+        self._stream_bytes = stream_bytes
         self._directory = directory
         self._binary = binary
         self._host = host
@@ -113,6 +116,7 @@ class ServerSet:
                 route_advertise=self.route(slot),  # otherwise other servers use the source address of the connection
                 routes=tuple(dict.fromkeys(routes)),
                 jetstream=jetstream,
+                stream_bytes=self._stream_bytes,
             )
             server = NatsServer(settings, self._binary)
             if is_suspended:

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _RECORDS = {"receipts": "list_contains(tables, {})", "sources": "table_name = {}"}
 """The tables with records about the rows of a table, each with the condition that selects them."""
-_NAMES_TABLE = "^((documents|table) .+ into|sql into|lake of|log of|left out of|retention of table) "
+_NAMES_TABLE = "^((documents|table) .+ into|(sql|stream) into|(lake|log|left out|retained from) of|retention of table) "
 """Matches the sources of the receipts that end with the name of their table."""
 
 

@@ -33,6 +33,8 @@ class FollowedSource:
         source = self.declared
         rest, columns = split_query(source.sql, [name for name in table.columns if name != PART])
         rows = [rest, source.database, source.documents, source.table, source.where, source.rows]
+        if source.stream:
+            rows += [source.stream, source.subject, source.version, str(source.deleted)]
         return hash_document(rows), {name: hash_document(expression) for name, expression in columns.items()}
 
 

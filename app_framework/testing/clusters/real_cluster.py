@@ -168,8 +168,7 @@ class RealCluster(ApplicationCluster):
         properties |= {"server.port": self._ports[name], "messaging.type": "nats"}
         if name in self._management_ports:
             properties["management.server.port"] = self._management_ports[name]
-        if settings.has(name, "nats"):  # a test must not join the servers of production
-            properties |= {"nats.servers": [], "nats.embedded": True, "nats.port": 0}
+        properties |= settings.redirect_nats(name)
         launch = {
             "path": sys.path,
             "module": self._module.__name__,

@@ -146,6 +146,7 @@ class SimulatedCluster(ApplicationCluster):
         """Return the options of the next run of a node with a data folder."""
         properties = self.settings.properties_of(name, folder, self.urls, self.files)
         properties |= {"messaging.type": "in-memory", "management.watchdog.enabled": False, "server.port": PORT}
+        properties |= self.settings.redirect_nats(name)
         if self.settings.has(name, "messaging.direct"):
             properties["messaging.direct.enabled"] = False
         return self.settings.options_of(name, properties)

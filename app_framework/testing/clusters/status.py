@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from app_framework.boot import ApplicationContext
@@ -22,6 +22,7 @@ class NodeStatus:
     query_cubes: Sequence[Sequence[Any]]  # name, cluster, applications, and the nodes and cubes that each one knows
     distrusts_links: bool  # whether a link has been broken lately
     has_diverged: bool  # whether it has stopped deciding, because the majority has another history
+    streams: Mapping[str, int | None] = field(default_factory=dict)  # see `StreamTables.list_positions`
 
 
 def read_status(context: ApplicationContext) -> NodeStatus:
@@ -47,8 +48,10 @@ def read_status(context: ApplicationContext) -> NodeStatus:
         *_list_placement_work(context, members),
     ]
     has_diverged = node.agent.folder.diverged_path.exists()
+    tables = find_component(context, "stream_tables")
+    streams = tables.list_positions() if tables else {}
     return NodeStatus(
-        node.led_term(), members, waiting, data_cubes, query_cubes, bool(node.links().unreliable), has_diverged
+        node.led_term(), members, waiting, data_cubes, query_cubes, bool(node.links().unreliable), has_diverged, streams
     )
 
 

@@ -1,0 +1,151 @@
+"""One commit of a stream to all its tables: their rows, their key records and their positions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from app_framework._internal.result_warnings import LeftOut
+from app_framework.database.commits.staging import find_unique_references
+from app_framework.database.feeding.misfits import extend_history
+from app_framework.database.feeding.source_status import SourceStatus
+from app_framework.database.model.changes import Condition, Delete
+from app_framework.database.model.rejected_rows import RejectedRow
+from app_framework.database.streams.key_records import KeyRecords, RecordCounts, prepare_key_records
+from app_framework.database.streams.keyed_changes import ChangeRules, Dismissal, KeyedChange, KeyedWriter
+from app_framework.database.streams.position import TablePosition
+from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.receipt import RETAINED_FROM, Receipts
+from app_framework.errors import UserError
+
+if TYPE_CHECKING:
+    from app_framework.database.commits.replay import Replay
+    from app_framework.database.core import DatabaseCore
+    from app_framework.database.engine.duckdb import Cursor
+
+
+@dataclass(frozen=True, slots=True)
+class TableProgress:
+    """A table after a commit."""
+
+    position: TablePosition
+    counts: RecordCounts = field(default_factory=RecordCounts)
+    outdated: int = 0  # the number of the commit's changes that were older than their key
+    rejected: int = 0  # the number of those that did not fit
+    rejects: Path | None = None  # the file with them
+    has_version: bool = False  # whether the commit has made a version of the table
+
+
+@dataclass(frozen=True, slots=True)
+class TableStep:
+    """The part of a commit for one table."""
+
+    rules: ChangeRules
+    status: SourceStatus
+    records_max: int
+    before: TableProgress | None  # None if the rows so far are not those of the position's edition, and are removed
+    position: TablePosition
+    changes: Sequence[KeyedChange] = ()
+    dismissals: Sequence[Dismissal] = ()
+
+
+def read_progress(core: DatabaseCore, cursor: Cursor, table: str) -> TableProgress | None:
+    """Return what the last commit has stored. Call this in a job of the writer, which waits for a running commit."""
+    core.snapshots.prepare_ledger()
+    with cursor.transaction():
+        # A start that fails gets the former positions back.
+        prepare_key_records(cursor, drops_unused=not core.writer.is_provisional)
+    position = TablePosition.read(Receipts(cursor), table)
+    return None if position is None else TableProgress(position, KeyRecords(cursor, position.edition).count())
+
+
+def list_left_out(table: str, status: SourceStatus, position: TablePosition) -> Sequence[tuple[int, LeftOut]]:
+    """Return the rejected changes of a position as `SourceStatus.left_out`."""
+    return tuple((version, LeftOut(table, status.followed, count, 0)) for version, count in position.rejected)
+
+
+def commit_steps(core: DatabaseCore, cursor: Cursor, steps: Sequence[TableStep]) -> list[TableProgress]:
+    """Make one commit, in a job of the writer. It has a version only if rows or warnings have changed.
+
+    Raises:
+        UserError: a table has too many tombstones, or rows violate a constraint; nothing was changed.
+    """
+    files: list[Path] = []
+    warnings = [step.status.left_out for step in steps]
+
+    def apply(replay: Replay) -> list[TableProgress]:
+        return [_apply_step(core, replay, step, files) for step in steps]
+
+    try:
+        return core.writer.replay(cursor, [step.rules.table.name for step in steps], apply)
+    except BaseException:
+        for step, left_out in zip(steps, warnings, strict=True):
+            step.status.left_out = left_out
+        for file in files:
+            with suppress(OSError):
+                file.unlink()
+        raise
+
+
+def _apply_step(core: DatabaseCore, replay: Replay, step: TableStep, files: list[Path]) -> TableProgress:
+    table = step.rules.table
+    receipts = Receipts(replay.cursor)
+    records = KeyRecords(replay.cursor, step.position.edition)
+    if references := find_unique_references(table, core.writer.references):
+        raise UserError(f"`{references[0]}` needs unique values in other columns than the key of {table.name!r}")
+    if step.before is None:
+        replay.apply(MASTER, Delete(table.name, Condition("true")))
+        receipts.forget_source(RETAINED_FROM.format(table.name))
+    counts = step.before.counts if step.before else RecordCounts()
+    position = step.position
+    if step.rules.period:
+        boundaries = receipts.of(RETAINED_FROM.format(table.name))
+        if boundaries and boundaries[-1].digest != position.retained_from:
+            position = replace(position, retained_from=boundaries[-1].digest)
+            records.drop_before(position.retained_from, table.columns[step.rules.period].type)
+            counts = records.count()
+    writer = KeyedWriter(replay, step.rules, records, counts)
+    writer.apply(step.changes, step.dismissals, position.retained_from)
+    _check_room(step, counts, writer.counts)
+    position = _publish_rejected(core, replay, step, position, writer.counts.rejected)
+    version = replay.ledger.version()
+    if step.before is None or position != step.before.position:
+        position.record(receipts, table.name, version)
+    file = _write_rejected(core, table.name, version, writer.rejected)
+    if file is not None:
+        files.append(file)
+    has_version = table.name in replay.master.effects
+    return TableProgress(position, writer.counts, writer.outdated, len(writer.rejected), file, has_version)
+
+
+def _check_room(step: TableStep, before: RecordCounts, after: RecordCounts) -> None:
+    if after.tombstones + after.rejected > max(step.records_max, before.tombstones + before.rejected):
+        name = step.rules.table.name
+        raise UserError(
+            f"table {name!r} would remember more than {step.records_max:,} deleted keys and rejected messages. Give it"
+            f" `keep`, which drops old ones, or raise `database.tables.{name}.source.max-tombstones`"
+        )
+
+
+def _publish_rejected(
+    core: DatabaseCore, replay: Replay, step: TableStep, position: TablePosition, count: int
+) -> TablePosition:
+    """Give another number of rejected changes a version, and let results know it before anybody can read that."""
+    table = step.rules.table
+    history = list_left_out(table.name, step.status, position)
+    if count != (position.rejected[-1][1] if position.rejected else 0):
+        replay.exchange_rows(table, [], None)
+        readable = [*replay.ledger.retained(), *core.snapshots.retained]
+        readable += [branch.base for branch in core.snapshots.branches.values()]
+        now = LeftOut(table.name, step.status.followed, count, 0)
+        history = extend_history(history, replay.ledger.version(), now, readable)
+    step.status.left_out = history
+    return replace(position, rejected=tuple((version, left_out.count) for version, left_out in history))
+
+
+def _write_rejected(core: DatabaseCore, table: str, version: int, rows: Sequence[RejectedRow]) -> Path | None:
+    rejects = core.writer.rejects
+    return rejects.write(table, version, rows) if rejects and rows else None

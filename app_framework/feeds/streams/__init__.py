@@ -1,0 +1,1 @@
+"""Tables whose source is a JetStream stream."""

@@ -1,0 +1,249 @@
+"""Which row the messages of a key lead to, and what happens to those that do not fit."""
+
+from __future__ import annotations
+
+import json
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from app_framework.database import Database
+from app_framework.testing import ApplicationNode, DistributionTestHelper, StreamTester
+from tests.feeds.streams.trades import (
+    DAY,
+    SUBJECT,
+    Outcome,
+    app,
+    cancel,
+    configure,
+    describe_risk,
+    read_outcome,
+    read_status,
+    trade,
+)
+
+pytestmark = pytest.mark.slow
+
+
+def start(distribution: DistributionTestHelper, configuration: dict[str, Any]) -> ApplicationNode:
+    configure(configuration)
+    return distribution.cluster(app, nodes=1)[0]
+
+
+def list_rejected(node: ApplicationNode) -> dict[int, str]:
+    return {
+        found["sequence"]: found["reason"] for found in node.client.get("/streams/TRADES/rejected").json()["rejected"]
+    }
+
+
+@pytest.mark.promise
+def test_the_highest_version_wins_also_after_a_deletion(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    node = start(distribution, describe_risk(where="desk = 'EMEA'"))
+    histories = {
+        "late": [trade("late", 2), trade("late", 1, size=9)],
+        "equal": [trade("equal", 2, size=9), trade("equal", 2)],
+        "cancelled": [cancel("cancelled", 2), trade("cancelled", 1), trade("cancelled", 2)],
+        "rebooked": [cancel("rebooked", 1), trade("rebooked", 2), cancel("rebooked", 1)],
+        "left": [trade("left", 1), trade("left", 2, desk="US"), trade("left", 1)],
+        "came": [trade("came", 1, desk="US"), trade("came", 2), trade("came", 1, desk="US")],
+    }
+    for step in range(3):  # each message of a key in a commit of its own
+        stream.publish(SUBJECT, *(events[step] for events in histories.values() if step < len(events)))
+        distribution.settle()
+    together = [event | {"trade_id": f"{id_} 2"} for id_, events in histories.items() for event in events]
+    stream.publish(SUBJECT, together)
+    survivors = [f"{id_}{end}" for id_ in ("late", "equal", "rebooked", "came") for end in ("", " 2")]
+    assert read_outcome(node, fresh=True) == Outcome(dict.fromkeys(survivors, (2, "EMEA", 1)))
+    assert node.client.post("/database/tables/trades/rows", json=trade("written")).status_code == 409
+
+
+def test_without_a_version_the_later_message_wins(distribution: DistributionTestHelper, stream: StreamTester) -> None:
+    node = start(distribution, describe_risk(version="", deleted={"__deleted": "true"}))
+    stream.publish(SUBJECT, trade("a", 2), trade("a", 1), trade("b"), trade("b", __deleted="true"), trade("c"))
+    distribution.settle()
+    stream.publish(SUBJECT, trade("b", 0, __deleted="false"), trade("c", __deleted=True))
+    assert read_outcome(node, fresh=True) == Outcome({"a": (1, "EMEA", 1), "b": (0, "EMEA", 1)})
+    assert read_status(node)["tombstones"] == 0
+
+
+def test_a_bad_message_is_left_out_until_it_is_corrected_or_dismissed(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    configure(describe_risk() | {"distribution": {"placement": {"trades": {"nodes": ["a", "b"], "copies": "all"}}}})
+    node, copy = distribution.cluster(app, nodes=2)
+    stream.publish(SUBJECT, trade("a"), trade("b"))
+    distribution.settle()
+    version = node[Database].version
+    bad = [trade("a", 3, pnl=[1.0]), trade("b", None), b"\xff{", 7, b"", trade("c", size=2**40), trade("\ud800")]
+    stream.publish(SUBJECT, *(json.dumps(event).encode() if not isinstance(event, bytes) else event for event in bad))
+    rows = dict.fromkeys("ab", (1, "EMEA", 1))
+    assert read_outcome(node, fresh=True) == Outcome(rows, 7)
+    assert read_outcome(node, version=version) == Outcome(rows)
+    rejected = list_rejected(node)
+    assert [*rejected] == [*range(3, 10)]
+    assert "pnl has 1 element" in rejected[3]
+    assert rejected[4] == "version: it is missing"
+    assert node.client.get("/actuator/health/streams").json()["status"] == "UNKNOWN"
+    assert node.client.get("/actuator/health/readiness").status_code == 200
+    files = Path(node[Database].path).parent.glob("rejects/*.ndjson")
+    assert sorted(json.loads(line)["row"] for file in files for line in file.read_text().splitlines()) == [*rejected]
+
+    stream.publish(SUBJECT, trade("a", 2), trade("b"))  # neither is the correction
+    assert read_outcome(node, fresh=True).left_out == 7
+    stream.publish(SUBJECT, trade("a", 3), cancel("b", 2))
+    assert read_outcome(node, fresh=True) == Outcome({"a": (3, "EMEA", 1)}, 5)
+
+    for refused in ({"first": 0}, {"first": 6, "last": 5}, {"first": 5, "last": 99}):
+        assert node.client.post("/streams/TRADES/dismiss", json=refused).status_code == 400
+    assert node.client.post("/streams/TRADE/dismiss", json={"first": 5}).status_code == 404
+    node.client.post("/streams/TRADES/dismiss", json={"first": 5, "last": 8}).raise_for_status()
+    distribution.settle()
+    assert [*list_rejected(copy)] == [9]
+    node.client.post("/streams/TRADES/dismiss", json={"first": 9}).raise_for_status()
+
+    configure(describe_risk(table={"checks": {"new": "size > 0"}}))  # the stream is read again, with the dismissals
+    distribution.stop()
+    distribution.start()
+    assert read_outcome(node) == Outcome({"a": (3, "EMEA", 1)})
+    assert node.client.get("/actuator/health/streams").json()["status"] == "UP"
+
+
+def test_values_keep_their_digits_and_keys_stay_apart(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    columns = {"a": "text", "b": "text", "at": "timestamptz", "amount": "decimal(30,10)"}
+    source = {"stream": "TRADES", "version": "at", "deleted": {"gone": True}, "where": "CAST(a AS INT) > 0"}
+    table = {"key": ["a", "b"], "columns": columns, "source": source}
+    node = start(distribution, {"database": {"tables": {"trades": table}}, "management": describe_risk()["management"]})
+    amount = Decimal("12345678901234567890.0123456789")
+    stream.publish(SUBJECT, {"a": "1", "b": "23", "at": "2027-01-05T12:00:00Z", "gone": True})
+    distribution.settle()
+    stream.publish(
+        SUBJECT,
+        {"a": "1", "b": "23", "at": "2027-01-05T12:30:00+01:00", "amount": 1},
+        {"a": "12", "b": "3", "at": "2027-01-05T11:00:00Z", "AMOUNT": amount, "amuont": 1},
+        {"a": "x", "b": "", "at": "2027-01-05T11:00:00Z"},
+    )
+    distribution.settle()
+    assert node.run(lambda: node[Database].query("SELECT a, b, amount FROM trades")) == [("12", "3", amount)]
+    assert list_rejected(node) == {4: "`where` cannot be computed for it"}
+    assert read_status(node)["fieldsWithoutColumn"] == ["amuont"]
+
+
+def test_a_marker_never_overtakes_its_trades(distribution: DistributionTestHelper, stream: StreamTester) -> None:
+    configuration = describe_risk()
+    closed = {"key": "as_of", "columns": {"as_of": "date"}, "source": {"stream": "TRADES", "subject": "closed.emea"}}
+    configuration["database"]["tables"] = {"closed": closed, **configuration["database"]["tables"]}
+    configuration["schemas"]["Days"] = {"base": "closed", "cubes": {"days": {"measures": {"trades": {"count": "*"}}}}}
+    node = start(distribution, configuration)
+    database = node[Database]
+    before = database.version
+    distribution.hold(node, "nats")
+    stream.publish(SUBJECT, *(trade(f"t{number}") for number in range(2_100)))
+    stream.publish("closed.us", {"as_of": "2027-01-06"})
+    stream.publish("closed.emea", {"as_of": DAY})
+    distribution.heal()
+    distribution.settle()
+
+    def count(cube: str, version: int) -> int:
+        query = {"measures": ["trades"], "version": version}
+        return node.client.post(f"/cubes/{cube}/query", json=query).json()["rows"][0][0] or 0
+
+    seen = [(count("risk", version), count("days", version)) for version in database.versions if version > before]
+    assert seen[-1] == (2_100, 1)
+    assert len(seen) > 1
+    assert {markers for trades, markers in seen if trades < 2_100} == {0}
+
+
+def test_tombstones_are_bounded(distribution: DistributionTestHelper, stream: StreamTester) -> None:
+    node = start(distribution, describe_risk(**{"max-tombstones": 2}))
+    stream.publish(SUBJECT, trade("a"), cancel("b", 1), cancel("c", 1))
+    distribution.settle()
+    stream.publish(SUBJECT, cancel("a", 2))
+    distribution.settle()
+    assert read_outcome(node) == Outcome({"a": (1, "EMEA", 1)}, is_behind=True)
+    assert "database.tables.trades.source.max-tombstones" in read_status(node)["trouble"]
+    configure(describe_risk(**{"max-tombstones": 3}))
+    distribution.restart(node)
+    assert read_outcome(node) == Outcome({})
+
+
+def test_another_declaration_reads_the_stream_again_or_is_refused(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    stream.publish(SUBJECT, trade("a"), trade("b", desk="US"))
+    node = start(distribution, describe_risk(where="desk = 'EMEA'"))
+    configure(describe_risk(where="desk = 'US'"))
+    distribution.restart(node)
+    assert [*read_outcome(node).rows] == ["b"]
+
+    stream.purge()
+    stream.publish(SUBJECT, trade("c"))
+    configure(describe_risk(**{"accept-gap-after": 0}))  # left over from another time
+    distribution.restart(node)
+    refusal = node.client.post("/cubes/risk/query", json={"measures": ["trades"]})
+    assert refusal.status_code == 503
+    assert "the declaration of table 'trades' has changed" in refusal.text
+    assert "accept-gap-after=2" in refusal.text
+
+    configure(describe_risk(**{"accept-gap-after": 2}))
+    distribution.restart(node)
+    assert [*read_outcome(node).rows] == ["b", "c"]
+
+    configuration = describe_risk(where="size > 0", **{"accept-gap-after": 0})
+    configuration["database"]["discard"] = "trades"
+    configure(configuration)
+    distribution.restart(node)
+    assert [*read_outcome(node).rows] == ["c"]
+
+
+def test_a_renamed_table_keeps_its_position_and_its_tombstones(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    stream.publish(SUBJECT, trade("a"), cancel("b", 2), b"{")
+    configuration = describe_risk()
+    node = start(distribution, configuration)
+    stream.purge()
+    configuration["database"]["tables"] = {"deals": configuration["database"]["tables"]["trades"]}
+    configuration["database"]["tables"]["deals"]["renamed-from"] = "trades"
+    configuration["schemas"]["Risk"]["base"] = "deals"
+    configure(configuration)
+    distribution.restart(node)
+    stream.publish(SUBJECT, trade("b", 1))
+    assert read_outcome(node, fresh=True) == Outcome({"a": (1, "EMEA", 1)}, 1)
+
+
+def test_a_new_table_is_refused_without_the_beginning_of_its_stream(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    stream.publish(SUBJECT, trade("a"))
+    stream.purge()
+    stream.publish(SUBJECT, trade("b"))
+    node = start(distribution, describe_risk())
+    refusal = node.client.post("/cubes/risk/query", json={"measures": ["trades"]})
+    assert refusal.status_code == 503
+    assert "accept-gap-after=0" in refusal.text
+    configure(describe_risk(**{"accept-gap-after": 0}))
+    distribution.restart(node)
+    assert read_outcome(node) == Outcome({"b": (1, "EMEA", 1)})
+
+
+def test_a_node_that_starts_without_its_stream_is_behind(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    stream.publish(SUBJECT, trade("a"))
+    node = start(distribution, describe_risk())
+    distribution.kill(node)
+    stream.publish(SUBJECT, trade("b"))
+    distribution.cut(node, "nats")
+    distribution.restart(node)
+    assert read_outcome(node) == Outcome({"a": (1, "EMEA", 1)}, is_behind=True)
+    assert read_status(node)["lag"] is None
+    distribution.heal()
+    distribution.settle()
+    assert read_outcome(node) == Outcome(dict.fromkeys("ab", (1, "EMEA", 1)))
+    assert read_status(node)["lag"] == 0
