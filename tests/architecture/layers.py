@@ -155,7 +155,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     ),
     "joserfc": ("login.provider", "login.tokens"),
     "nats": ("messaging.nats_bus", "messaging.nats_client"),
-    "numpy": ("database.feeding.new_lines", "olap.partial", "sql_endpoint"),
+    "numpy": ("database.feeding.new_lines", "olap.aggregates.running_sums", "olap.partial", "sql_endpoint"),
     "packaging": ("boot", "cli"),
     "pandas": ("client.frames",),
     "polars": ("client.frames",),
