@@ -69,7 +69,7 @@ def _choose_levels(dimensions: Sequence[Fields]) -> list[str]:
         )
         for level in filter(None, chain.from_iterable(zip_longest(*hierarchies))):
             is_time = any(key in level for key in ("date", "span", "part")) or level["type"].startswith("time")
-            if level["visible"] and not is_time and not level.get("measured"):
+            if level["visible"] and not is_time and not (level.get("measured") or level.get("elements")):
                 yield level
 
     def has_dates(dimension: Fields) -> bool:

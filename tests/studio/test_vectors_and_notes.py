@@ -22,7 +22,9 @@ MODEL = """
 database: {tables: {sales: {source: {csv: sales.csv}}, trades: {source: {parquet: trades.parquet}}}}
 schemas:
   Shop: {base: sales, cubes: {sales: {dimensions: {Time: [date]}, measures: {amount: {sum: amount}}}}}
-  Risk: {base: trades, cubes: {risk: {dimensions: {Desk: [desk]}, measures: {pnl: {sum: pnl}}}}}
+  Risk:
+    base: trades
+    cubes: {risk: {dimensions: {Desk: [desk], Scenario: {elements: pnl}}, measures: {pnl: {sum: pnl}}}}
 """
 VECTORS = {
     "calm": [5.0] * 1000,
@@ -62,6 +64,12 @@ def test_a_vector_is_a_sparkline_with_its_length_and_its_worst_element(page: Pag
     gaps = pivot.table.get_by_role("img", name="From 1 to 2").locator("path")
     expect(gaps).to_have_attribute("d", re.compile(r"^M[^M]+M[^M]+$"))
     assert dict(pivot.export_csv())["calm"].count("5") == 1000
+
+
+def test_beside_its_elements_a_vector_is_a_number(page: Page, url: str) -> None:
+    where = {"scenario": [1, 618], "desk": ["calm", "crash"]}
+    pivot = Pivot(page, url, "risk").open(rows=["desk"], columns=["scenario"], values=["pnl"], where=where)
+    assert [[*row] for row in pivot.rows] == [["Total", "5", "-895"], ["calm", "5", "5"], ["crash", "0", "-900"]]
 
 
 def test_no_note_is_covered_in_a_window_of_any_size(page: Page, url: str) -> None:

@@ -42,6 +42,7 @@ from app_framework.olap.model.dimension import (
     NATURAL,
     TABLES_MAX,
     Dimension,
+    ElementLevel,
     Hierarchy,
     Join,
     JoinTree,
@@ -263,7 +264,8 @@ class _CubeBuilder:
     def _model(self) -> CubeModel:
         """Return the dimensions and measures."""
         cube = self.cube
-        dimensions = tuple(self._dimensions.build(dimension) for dimension in cube.dimensions)
+        of_rows = (dimension for dimension in cube.dimensions if dimension.hierarchies or not dimension.elements)
+        dimensions = tuple(map(self._dimensions.build, of_rows))
         finder = CalendarFinder(self.database, self._joins, self._dimensions.definitions, cube.calendars)
         roles = self.roles or finder.find_roles(dimensions)
         dimensions = roles.assign(dimensions)
@@ -274,8 +276,25 @@ class _CubeBuilder:
         for alias, names in cube.aliases:
             for name in names:
                 aliases.setdefault(name, []).append(alias)
-        outline = replace(outline, _aliases=aliases, _time_zone=cube.time_zone)
-        return replace(outline, measures=MappingProxyType(self._measures(outline, {})), _roles=roles)
+        elements = tuple(ElementLevel(one.name, one.elements) for one in cube.dimensions if one.elements)
+        outline = replace(outline, _aliases=aliases, _time_zone=cube.time_zone, _elements=elements)
+        model = replace(outline, measures=MappingProxyType(self._measures(outline, {})), _roles=roles)
+        return self._check_elements(model) if elements else model
+
+    def _check_elements(self, model: CubeModel) -> CubeModel:
+        """Return a model with those of its levels of elements that are valid."""
+        from app_framework.olap.builder.element_levels import find_element_problem  # few cubes have arrays
+
+        reported = {*(measure.name for measure in self.cube.measures), *self.cube.refused} - model.measures.keys()
+        valid: list[ElementLevel] = []
+        for dimension in self.cube.dimensions:
+            if dimension.elements is None or dimension.elements.of in reported:
+                continue
+            if problem := find_element_problem(dimension, model, valid):
+                self.reader.problems.append(problem)
+            else:
+                valid.append(ElementLevel(dimension.name, dimension.elements))
+        return replace(model, _elements=tuple(valid))
 
     def _draft(self, measured: Origins) -> tuple[CubeModel, bool]:
         """Return the model with only these levels from measures, and whether it has no errors otherwise."""

@@ -105,7 +105,8 @@ class DefinedMeasures:
             for name, part in parts.items()
             if name not in levels
         ]
-        known = {name.casefold(): name for name in (*self.model.measures, *self.model.level_names)}
+        positions = (elements.level.name for elements in self.model._elements)
+        known = {name.casefold(): name for name in (*self.model.measures, *self.model.level_names, *positions)}
         for name, part in parts.items():
             if same := known.get(name.casefold()):
                 text = f"cube {self.model.name!r} has {same!r} already; call this measure otherwise."

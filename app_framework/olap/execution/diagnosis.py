@@ -16,6 +16,7 @@ from app_framework.olap.errors import (
 from app_framework.olap.function_run import running_functions
 from app_framework.olap.interfaces import ROWS_MAX
 from app_framework.olap.planner.cells import TOO_MANY_MEMBERS
+from app_framework.olap.planner.elements.unnesting import OTHER_LENGTH
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
@@ -41,13 +42,21 @@ def diagnose(
         return error
     if TOO_MANY_MEMBERS in error.reason:
         return QueryError.of([QueryProblem(INVALID_QUERY, "all-members", f"{TOO_MANY_MEMBERS}; filter them.")])
+    if plan.unnesting is not None and error.reason.rstrip(".").endswith(OTHER_LENGTH):
+        return QueryError.of([QueryProblem(INVALID_QUERY, "measures", error.reason)])
     if (failed := _find_failure(cursor, plan.only(), aggregating)) is not None:
         return QueryError.of([QueryProblem(INVALID_QUERY, "levels", f"a level cannot be computed: {failed.reason}")])
     for position, measure in enumerate(plan.computed):
         if (failed := _find_failure(cursor, plan.only(measure), aggregating)) is not None:
-            field = f"measures[{position}]" if position < len(plan.measures) else f"having.{measure.name}"
-            return MeasureOverflowError(measure.name, field, failed.reason)
+            return MeasureOverflowError(measure.name, _name_field(plan.result, position), failed.reason)
     return _hide_values(error, plan)
+
+
+def _name_field(result: QueryPlan, position: int) -> str:
+    """Return the place of a computed measure in the query. The last one may be that of a level of elements."""
+    if position < len(result.measures):
+        return f"measures[{position}]"
+    return f"having.{result.computed[position].name}" if position < len(result.computed) else "levels"
 
 
 def _find_failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> EngineError | None:

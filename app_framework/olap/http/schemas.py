@@ -240,6 +240,7 @@ class Level(Shown):
     aliases: NotRequired[Annotated[list[str], about("Further names that queries may use.")]]
     calendar: NotRequired[Annotated[str, about("Of a level of time: where its members in the calendar come from.")]]
     many: NotRequired[Annotated[bool, about("Whether a fact may have several members, so that cells do not add up.")]]
+    elements: NotRequired[Annotated[bool, about("Whether the members are positions, beside which arrays are numbers.")]]
     applications: NotRequired[
         Annotated[list[str], about("Of a query cube: those that have it, if fewer than its hierarchy.")]
     ]

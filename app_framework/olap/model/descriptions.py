@@ -31,7 +31,10 @@ CUBE = {
     "replication": "With `parts`: the members at which the values of a part are repeated in a hierarchy that it lacks.",
     "shared-measures": "With `parts`: the measures of several parts that are meant to count the rows of all of them.",
 }
-DIMENSION = {"hierarchies": "Hierarchies by name, for a dimension that has several."}
+DIMENSION = {
+    "elements": "Measure that is an array. The members are its positions, beside which arrays become numbers.",
+    "hierarchies": "Hierarchies by name, for a dimension that has several.",
+}
 HIERARCHY = {
     "date": "Column or expression with a date, split into levels such as `year`. A cube with `parts` may map them.",
     "default": "Member of a slicing hierarchy that a query reads unless it chooses one.",

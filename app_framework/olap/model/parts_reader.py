@@ -137,4 +137,5 @@ class _SharedDimensionReader(DimensionReader):
 
 def _has_measured_level(name: str, document: object) -> bool:
     dimension = DimensionReader([]).dimension(name, document, ())
-    return any(level.of for hierarchy in dimension.hierarchies for level in hierarchy.levels)
+    levels = (level for hierarchy in dimension.hierarchies for level in hierarchy.levels)
+    return dimension.elements is not None or any(level.of for level in levels)

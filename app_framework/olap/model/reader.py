@@ -21,6 +21,7 @@ from app_framework.olap.model.definition import (
     ConfigurationPath,
     CubeDefinition,
     DimensionDefinition,
+    ElementsDefinition,
     HierarchyDefinition,
     LevelDefinition,
     MeasureDefinition,
@@ -315,16 +316,27 @@ class DimensionReader(ShapeReader):
             )
             texts = self.text(entries, "caption", path), self.text(entries, "description", path)
             return DimensionDefinition(name, hierarchies, path, *texts)
+        if isinstance(document, Mapping) and "elements" in document:
+            return DimensionDefinition(name, (), path, elements=self._read_elements(document, path))
         if isinstance(document, Mapping) and document.keys().isdisjoint(("levels", "date", "tree", "parent")):
             self.refuse_keys(
-                document, ("hierarchies", "levels", "date", "tree", "through", *TEXTS), path, "a dimension"
+                document, ("hierarchies", "levels", "date", "tree", "through", "elements", *TEXTS), path, "a dimension"
             )
-            if all(lacks(document, key) for key in ("levels", "hierarchies", "date", "tree")):
+            if all(lacks(document, key) for key in ("levels", "hierarchies", "date", "tree", "elements")):
                 text = f"dimension {name!r} needs `levels`, `date` or `hierarchies`."
                 self.add(path, "LEVELS_REQUIRED", text, of_key=True)
             return DimensionDefinition(name, (), path)
         hierarchy = self._hierarchy(name, document, name, path)
         return DimensionDefinition(name, (hierarchy,), path, hierarchy.caption, hierarchy.description)
+
+    def _read_elements(self, document: Mapping[object, object], path: ConfigurationPath) -> ElementsDefinition | None:
+        entries = self.mapping(document, path, "a dimension with `elements`", ("elements", "folder", "visible", *TEXTS))
+        of = document["elements"]
+        if not isinstance(of, str) or not of.strip():
+            self.add((*path, "elements"), "INVALID_SHAPE", "`elements` names a measure that is an array.")
+            return None
+        caption, description, folder = (self.text(entries, key, path) for key in (*TEXTS, "folder"))
+        return ElementsDefinition(of, caption, description, folder, self.flag(entries, "visible", path, default=True))
 
     def _hierarchy(self, name: str, document: object, dimension: str, path: ConfigurationPath) -> HierarchyDefinition:
         if not isinstance(document, Mapping):

@@ -48,6 +48,7 @@ class ScopeTable:
     columns: Sequence[ScopeColumn]
     cube: str = ""
     hidden: Sequence[ScopeColumn] = ()  # the columns that `*` leaves out
+    positions: frozenset[str] = frozenset()  # the levels of elements of a cube
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +99,9 @@ class Scope:
             return SqlError(f"There is no table {before[-1]!r} in FROM.", UNKNOWN_TABLE)
         candidates = table.columns if table else self.columns
         suggestion = did_you_mean(near_matches(name, [candidate.name for candidate in candidates]))
+        if table is not None and name.casefold() in table.positions:
+            text = f"Level {name!r} of cube {table.cube!r} is no column, because it would turn arrays into numbers."
+            return SqlError(text, UNKNOWN_COLUMN, "Read whole arrays, or send a cube query.")
         if table is not None and table.cube:
             return SqlError(f"Cube {table.cube!r} has no column {name!r}.", UNKNOWN_COLUMN, suggestion)
         return SqlError(f"There is no column {'.'.join(path)!r}.", UNKNOWN_COLUMN, suggestion)

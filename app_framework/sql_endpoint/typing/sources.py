@@ -45,6 +45,7 @@ class StoredTable:
 
     name: str
     columns: Columns
+    positions: frozenset[str] = frozenset()  # its levels of elements, which are no columns
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,7 +158,9 @@ class SourceTyper:
                 {**node, **tree.table(query.name, node["alias"]), CHECKED: True}, name, query.columns, scope
             )
         if schema in ([], ["public"]) and (cube := self._cubes.get(name.casefold())) is not None:
-            return self._add({**node, CUBE: name.casefold()}, name, cube.columns, scope, cube.name)
+            table = self._add({**node, CUBE: name.casefold()}, name, cube.columns, scope, cube.name)
+            scope.tables[-1] = replace(scope.tables[-1], positions=cube.positions)
+            return table
         found = relations().get((schema[-1] if schema else "pg_catalog", name))
         if found is None:
             written = node["qualified_name"]["path"]

@@ -34,7 +34,7 @@ const defaultsFor = (define) => {
   return { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, measures, by: null, define: {} };
 };
 const listMeasures = (fields) => [...fields.values()].filter(({ role, visible, type }) => role === "measure" && visible && isNumeric(type));
-const listLevels = (fields) => [...fields.values()].filter(({ role, visible, slicing, measured }) => role === "level" && visible && !slicing && !measured);
+const listLevels = (fields) => [...fields.values()].filter(({ role, visible, slicing, measured, elements }) => role === "level" && visible && !slicing && !measured && !elements);
 const addressOf = (next) => writeState(next, defaultsFor(next.define));
 const [figures, rankings] = [new Map(), new Map()];
 const known = new Map(); // the answers on the page

@@ -100,7 +100,7 @@ export const fieldsOf = (cube, define = {}) => {
 export const splitterOfCaptions = (fields) => makeSplitter([...fields.values()].filter(({ visible }) => visible).map(({ caption }) => caption));
 
 // Whether a field has numbers that can be grouped into ranges.
-export const hasRanges = (field) => (field.role === "measure" ? Boolean(field.has_rows) : isNumeric(field.type) && !field.measured && !field.definition && !field.part);
+export const hasRanges = (field) => (field.role === "measure" ? Boolean(field.has_rows) : isNumeric(field.type) && !field.measured && !field.elements && !field.definition && !field.part);
 
 // Returns a cube with the fields of a layout.
 export const cubeFor = (cube, layout) => ({ ...cube, fields: fieldsOf(cube, layout.define) });

@@ -223,8 +223,8 @@ export class FieldPanel {
       const other = place === "rows" ? "columns" : "rows";
       const isAll = this.layout.all.includes(name);
       const all = isAll ? this.layout.all.filter((each) => each !== name) : [...this.layout.all, name];
-      const { definition, measured } = this.cube.fields.get(name) ?? {};
-      if (!definition && !measured) choices.push([isAll ? "Hide items with no data" : "Show items with no data", change({ ...this.layout, all })]);
+      const { definition, measured, elements } = this.cube.fields.get(name) ?? {};
+      if (!definition && !measured && !elements) choices.push([isAll ? "Hide items with no data" : "Show items with no data", change({ ...this.layout, all })]);
       choices.push([`Move to ${other}`, change(put(this.layout, name, other))], ["Filter\u2026", () => this.act.filter(filteredBy(name, this.layout, this.cube.fields))]);
     }
     if (place === "rows" && at < count - 1) choices.push(["Collapse all groups", change({ ...this.layout, depth: at + 1, toggled: [] })]);

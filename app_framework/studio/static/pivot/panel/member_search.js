@@ -47,7 +47,7 @@ export class MemberSearch {
 
   // The node cannot compute with the members of a level from a measure.
   async #hasOthers() {
-    return (await this.first).length > MEMBERS_MAX && !this.field.measured;
+    return (await this.first).length > MEMBERS_MAX && !this.field.measured && !this.field.elements;
   }
 
   // Nor can it compute with those of a bridge table, so all of them are read once, and searched here.

@@ -1,11 +1,12 @@
 // Arranges the answers of the node as rows and columns. It adds nothing up: every cell and total is a row of an answer,
 // or the difference of two.
 import { BRANCH, MASTER } from "../model/branches.js";
-import { versusBranchOf, versusOf } from "../model/derived.js";
+import { Fields, versusBranchOf, versusOf } from "../model/derived.js";
 import { lacksDays } from "../model/fields.js";
 import { compare, isNumeric, subtract } from "../model/format.js";
 import { markOutline, membersBelow } from "../tree/outline.js";
 import { RefusedError } from "./queries.js";
+import { levelsIn } from "./scope.js";
 import { say } from "../model/language.js";
 
 class Member {
@@ -31,11 +32,14 @@ class Member {
   }
 }
 
+// Beside a level of elements, each array is one of its numbers.
+const withElements = (fields) => new Fields([...fields].map(([name, field]) => [name, field.type?.endsWith("[]") ? { ...field, type: field.type.slice(0, -2) } : field]));
+
 export class Grid {
   // `queries` are those of `queriesOf`, `answers` theirs; the next argument is what `measuresOf` returns.
   constructor(layout, queries, answers, { names, places }, fields) {
     this.layout = layout;
-    this.fields = fields;
+    this.fields = levelsIn(layout).some((name) => fields.get(name)?.elements) ? withElements(fields) : fields;
     this.versus = layout.values.map(versusOf);
     this.versusBranch = layout.values.map((name) => versusBranchOf(name, fields));
     this.earlier = null; // the grid of the period that this one is compared with
