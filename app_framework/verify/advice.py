@@ -106,7 +106,7 @@ def _report_summed_snapshot(
     raw: RawRows, measure: MeasureDefinition, daily: Sequence[tuple[NaiveLevel, tuple[NaiveLevel, ...]]]
 ) -> Iterator[str]:
     """Yield a sum over days of a value that each item has once a day, and that changes little: a stock or a balance."""
-    if measure.kind == "sum":
+    if measure.kind == "sum" and "array" not in raw.model.families_in(measure.argument):
         for day, group in daily:
             value = raw.model.expression(measure.argument)
             before = (

@@ -7,10 +7,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from app_framework.database.errors import ExpressionError
-from app_framework.database.expressions.parser import ExpressionParser, Name
+from app_framework.database.expressions.parser import ARRAY, ExpressionParser, Name
+from app_framework.database.model.datatype import DOUBLE
 from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition, OrderDefinition
+from app_framework.olap.model.dimension import ElementLevel
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
+from app_framework.verify.arrays import write_as_formula
 from app_framework.verify.columns import Columns, NaiveColumn, local
 from app_framework.verify.names import is_mentioned, named, plainly, without_brackets
 
@@ -39,6 +42,15 @@ class NaiveLevel:
         return self.hierarchy.partition(".")[0]
 
 
+@dataclass(frozen=True, slots=True)
+class NaiveFormula:
+    """A formula over columns with the names of its measures."""
+
+    sql: str
+    used: list[str]  # the measures
+    is_array: bool
+
+
 class NaiveModel:
     """The levels and measures of a cube, read from its definition.
 
@@ -59,6 +71,7 @@ class NaiveModel:
         measures: the measures by name.
         columns: the columns of `rows` that levels and measures read, by their SQL.
         computed: the columns with members that are computed from other columns, each with its SQL.
+        positions: the levels of elements, which no row has.
         aliases: the levels and measures for which further names stand.
         time_zone: the zone of queries that name none; an empty text for UTC.
     """
@@ -82,13 +95,16 @@ class NaiveModel:
         self.slicing: dict[NaiveLevel, object] = {}
         self.undecided: dict[NaiveLevel, str] = {}
         self.dates: dict[str, str] = {}
-        self.measures: dict[str, MeasureDefinition] = {measure.name: measure for measure in definition.measures}
+        self.measures: dict[str, MeasureDefinition] = {
+            measure.name: write_as_formula(measure) for measure in definition.measures
+        }
         self._texts: dict[str, str] = {}  # the expression of each level over columns
         self._known = columns
         self._parser = parser
         self._describe = describe
         names = [level.name for level in definition.levels]
         self._own = {column.name for column in columns.own()}
+        self.positions = {ElementLevel(one.name, one.elements) for one in definition.dimensions if one.elements}
         for dimension in definition.dimensions:
             for hierarchy in dimension.hierarchies:
                 place = f"{dimension.name}.{hierarchy.name}"
@@ -113,6 +129,8 @@ class NaiveModel:
         """Return the level with a name: ``level``, ``Hierarchy.level`` or ``Dimension.Hierarchy.level``."""
         found = [level for full, level in self.levels.items() if full == name or full.endswith(f".{name}")]
         found = found or [self.level(own) for own in self.aliases.get(name, ()) if own not in self.measures]
+        if not found and any(name in elements.names for elements in self.positions):
+            raise NotVerifiedError(f"the members of {name!r} are positions; leave it out to get the whole array")
         if len(found) != 1:
             raise NotVerifiedError(f"the level {name!r} is not in the model, or there are several")
         return found[0]
@@ -196,16 +214,17 @@ class NaiveModel:
         """Return the columns of `rows` in an expression."""
         return {named(str(column)) for column in self._parser.read(text, self._name).names}
 
-    def formula(self, text: str) -> tuple[str, list[str]]:
-        """Return a formula as SQL, and the measures in it."""
+    def formula(self, text: str, is_array: Callable[[str], bool] = lambda name: False) -> NaiveFormula:
+        """Read a formula. Its operators depend on which of its measures are arrays."""
         used: dict[str, None] = {}
 
         def measure(parts: tuple[str, ...]) -> Name:
             name = ".".join(parts)
             used[name] = None
-            return Name(name, (name,))
+            return Name(name, (name,), DOUBLE.array if is_array(name) else None)
 
-        return without_brackets(plainly(self._parser.read(text, measure).sql)), [*used]
+        expression = self._parser.read(text, measure)
+        return NaiveFormula(without_brackets(plainly(expression.sql)), [*used], ARRAY in expression.tree)
 
     def rows_sql(self) -> str:
         """Return the statement that makes `rows` from the tables."""

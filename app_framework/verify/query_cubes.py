@@ -60,9 +60,10 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
         known = published_model.measure.get(declared.name)
         return replace(declared, argument=known.argument, options=known.options) if known and known.types else declared
 
+    positions = (DimensionDefinition(name, (), (), elements=one) for name, one in published_model.elements.items())
     return replace(
         definition,
-        dimensions=tuple(map(dimension, definition.dimensions)),
+        dimensions=(*map(dimension, definition.dimensions), *positions),
         measures=tuple(map(measure, definition.measures)),
     )
 

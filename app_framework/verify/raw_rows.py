@@ -21,6 +21,7 @@ from app_framework.olap.cube import Cube
 from app_framework.olap.model.dimension import Level
 from app_framework.olap.relative_dates import dates_of
 from app_framework.verify.aggregations import NotVerifiedError
+from app_framework.verify.arrays import NAIVE_TEMPLATES
 from app_framework.verify.calendar import NaiveCalendars
 from app_framework.verify.columns import LOCAL, Columns, NaiveColumn, NaiveColumns, local
 from app_framework.verify.naive_model import NaiveLevel
@@ -70,7 +71,7 @@ class RawRows:
         self._engine = Engine(MEMORY, threads=THREADS, copies=self.folder)
         self._engine.seal()
         self._cursor = self._engine.cursor()
-        parser = ExpressionParser(self._cursor.parse, self._cursor.render)
+        parser = ExpressionParser(self._cursor.parse, self._cursor.render, NAIVE_TEMPLATES)
         self.columns = columns
         try:
             self.model = NaiveTreeModel(definition, columns, parser, self._describe, is_part=is_part, trees=trees)

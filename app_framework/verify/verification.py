@@ -206,6 +206,8 @@ class Verification:
                 self._report.not_checked[level.name] = level.reason
             elif len(found) <= MEMBERS_MAX:
                 members[level.name] = [in_json(member) for member in found]
+        for elements in model.positions:
+            self._report.not_checked[elements.level.name] = "its members are positions; the whole arrays are compared"
         measures = [name for name in model.measures if name not in self._refused and self._is_verified(name)]
         kinds: dict[str, list[str]] = {}
         for name in measures:
@@ -332,7 +334,11 @@ class Verification:
         """Return conditions on measures, an order and limits for a result."""
         levels = names_in(document, "levels")
         # Doubles of two queries may differ in their last digit, so nothing is sorted or selected by them.
-        exact = [(place, column.name) for place, column in enumerate(answer.columns) if column.type != "double"]
+        exact = [
+            (place, column.name)
+            for place, column in enumerate(answer.columns)
+            if column.type != "double" and not column.type.endswith("]")
+        ]
         details = [row for row, bits in zip(answer.rows, answer.grouping, strict=True) if not bits]
         values = {name: [row[place] for row in details] for place, name in exact if place >= len(levels)}
         order = self._generator.arrangement(document, [name for _, name in exact])

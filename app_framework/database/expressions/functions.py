@@ -67,7 +67,8 @@ _HAS_NAN = """typeof("#values"[1]) IN ('DOUBLE', 'FLOAT')
     AND list_contains(TRY_CAST("#values" AS DOUBLE[]), CAST('nan' AS DOUBLE))"""
 _NAN = 'list_max("#values")'  # it has the type of the elements
 
-TEMPLATES: Mapping[str, tuple[tuple[str, ...], str]] = MappingProxyType({
+Templates = Mapping[str, tuple[tuple[str, ...], str]]
+TEMPLATES: Templates = MappingProxyType({
     "age": (("later", "earlier"), 'age("later", "earlier")'),  # with one argument it would depend on the clock
     "initcap": (
         ("text",),

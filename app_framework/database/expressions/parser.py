@@ -32,6 +32,7 @@ from app_framework.database.expressions.functions import (
     SCALAR_OPERATORS,
     SCALING_OPERATORS,
     TEMPLATES,
+    Templates,
     write_extremes,
 )
 from app_framework.database.model.datatype import DataType, UnknownTypeError, exact_types
@@ -114,7 +115,10 @@ class ExpressionParser:
     The results are cached, because the cubes of a model have many expressions in common.
     """
 
-    def __init__(self, parse: Callable[[str], Node], render: Callable[[Node], str]) -> None:
+    def __init__(
+        self, parse: Callable[[str], Node], render: Callable[[Node], str], templates: Templates = TEMPLATES
+    ) -> None:
+        self._templates = templates
         self._parse = parse
         self._render = render
         self._trees = RecentValues[str, tuple[Node, int]](CACHED_CHARS_MAX, weigh=lambda cached: cached[1])
@@ -220,11 +224,11 @@ class ExpressionParser:
         return self._syntax(text)
 
     def _checked(self, text: str, node: Node, resolve: Resolve) -> Expression:
-        wide = _Walk(text, resolve, self._syntax, widen=True)
+        wide = _Walk(text, resolve, self._syntax, self._templates, widen=True)
         wide_node = _copy(wide.check(_copy(node)))  # templates share an argument that they use twice
         narrow_node = wide_node
         if wide.widened:
-            narrow_node = _copy(_Walk(text, resolve, self._syntax, widen=False).check(_copy(node)))
+            narrow_node = _copy(_Walk(text, resolve, self._syntax, self._templates, widen=False).check(_copy(node)))
         sql = self._text(wide_node)
         narrow_sql = self._text(narrow_node)
         return Expression(text, sql, narrow_sql, frozenset(wide.names), wide.size, wide_node, narrow_node)
@@ -271,7 +275,10 @@ class _Walk:
     Nodes that are arrays get the key `ARRAY`, which the engine ignores. It decides what an operator does.
     """
 
-    def __init__(self, text: str, resolve: Resolve, syntax: Callable[[str], Node], *, widen: bool) -> None:
+    def __init__(
+        self, text: str, resolve: Resolve, syntax: Callable[[str], Node], templates: Templates, *, widen: bool
+    ) -> None:
+        self._templates = templates
         self.names: set[object] = set()
         self.widened = False
         self.size = 0
@@ -360,7 +367,7 @@ class _Walk:
             # A division by zero is null for all types. DuckDB would return infinity for some.
             divisor = cast("Node", arguments[1]["expression"])
             arguments[1]["expression"] = self._filled_in('nullif("value", 0)', value=divisor)
-        result = self._written_out(node, *TEMPLATES[name], arguments) if name in TEMPLATES else node
+        result = self._written_out(node, *self._templates[name], arguments) if name in TEMPLATES else node
         return {**result, ARRAY: True} if name == "list_value" or (name in OF_ARRAYS and any(arrays)) else result
 
     def _between_arrays(self, node: Node, name: str, arguments: list[Node], are_arrays: list[bool]) -> Node:

@@ -76,7 +76,8 @@ class PairLaws:
             if name.partition(".")[0] not in times and name not in topics.trees
         }
         statement = NaiveStatement(raw, {})
-        self._sums = [name for name in topics.measures if statement.measures[name].kind in ("sum", "count")]
+        sums = (name for name in topics.measures if statement.measures[name].kind in ("sum", "count"))
+        self._sums = [name for name in sums if not statement.is_array(name)]
         # A measure that ignores filters, or reads another scenario, has other days than the query.
         self._measures = [
             name
