@@ -16,8 +16,11 @@ from app_framework.distribution.model.published_model import (
     PublishedMeasure,
     PublishedModel,
     merge_decided,
+    merge_definitions,
     merge_periods,
 )
+from app_framework.olap.model.definition import ElementsDefinition
+from app_framework.olap.model.dimension import ElementLevel
 from app_framework.olap.partial.query import ANY, AnyRestriction, PartialCuboid, Restriction
 from app_framework.olap.query import AtPath, In
 
@@ -42,7 +45,10 @@ class SharedModel:
         texts = {id_: _list_expressions(model) if is_placed else {} for id_, model in models.items()}
         if all(other == first for other in others) and all(a == b for a, b in pairwise(texts.values())):
             decided = merge_decided([first, *others])
-            return SharedModel(first if decided == first.decided else replace(first, decided=decided))
+            definitions = merge_definitions([first, *others])
+            if (decided, definitions) != (first.decided, first.merged_definitions):
+                first = replace(first, decided=decided, merged_definitions=definitions)
+            return SharedModel(first)
         comparison = _Comparison(application, models, texts)
         return SharedModel(comparison.shared(), comparison.differences)
 
@@ -84,6 +90,7 @@ class _Comparison:
         dimensions = {hierarchy.dimension for hierarchy in hierarchies}
         # A data cube that lacks one of these columns refuses it.
         columns = widen_columns(models)
+        merged = self._share_merged()
         return PublishedModel(
             tuple(dimension for dimension in models[0].dimensions if dimension.name in dimensions),
             hierarchies,
@@ -95,9 +102,24 @@ class _Comparison:
             {name: dates for name, dates in models[0].calendars.items() if {name, dates} <= levels},
             listed=models[0].listed,
             periods=merge_periods(models),
-            merged_measures=self._share_merged(),
+            merged_measures=merged,
             decided=merge_decided(models),
+            merged_definitions=tuple(measure for measure in merge_definitions(models) if measure.name in merged),
+            elements=self._share_elements(),
         )
+
+    def _share_elements(self) -> dict[str, ElementsDefinition]:
+        """Return the levels of elements that all data cubes define in the same way."""
+        shared = {}
+        known = {name: one for model in self._models.values() for name, one in model.elements.items()}
+        for name, definition in known.items():
+            elements = ElementLevel(name, definition)
+            found = {id_: model.elements.get(name) for id_, model in self._models.items()}
+            if reason := self._difference(f"level {elements.level.name!r}", found):
+                self._note(reason, *elements.names)
+            else:
+                shared[name] = definition
+        return shared
 
     def _share_merged(self) -> dict[str, str]:
         """Return the measures that follow the merge, and that all data cubes define in the same way."""

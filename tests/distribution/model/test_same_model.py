@@ -97,7 +97,7 @@ def test_lookups_and_python_measures_follow_the_merge(distribution, is_own):
     if not is_own:
         nodes[2].add("rates", rate(9))
         assert "Table 'rates' differs between nodes 'a' and 'c'" in str(world.error(**query))
-        assert "needs a table or a Python function" in str(distribution.query_node("far", REGIONS).error(**query))
+        assert "'rate' needs table 'rates' on the node" in str(distribution.query_node("far", REGIONS).error(**query))
 
 
 @pytest.mark.slow
