@@ -53,7 +53,7 @@ from benchmarks.tables import table_recovery, tables
 from benchmarks.totals import subtotals_and_distinct
 from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell
-from benchmarks.vectors import compare_with_numpy
+from benchmarks.vectors import compare_after_changes, compare_with_numpy
 from benchmarks.viewers.crowd import measure_crowd
 from benchmarks.viewers.memory import measure_viewers_memory
 from benchmarks.viewers.one_dashboard import compare_dashboard
@@ -271,8 +271,12 @@ and updates it by the days of the rows that a commit has changed.""",
         "Risk vectors",
         """\
 These are processor times of all threads, for 50,000 trades with 250 scenarios in 100 books. numpy computes the same
-answer from one matrix in memory. The aggregate has a row for each book.""",
-        {"vectors": Comparison(lambda ground: compare_with_numpy(ground.rows))},
+answer from one matrix in memory. The aggregate has a row for each book.
+The firm has 100,000 trades in four currencies.""",
+        {
+            "vectors": Comparison(lambda ground: compare_with_numpy(ground.rows)),
+            "vectors-changes": Comparison(lambda ground: compare_after_changes(ground.rows)),
+        },
     ),
     Section(
         "writes",

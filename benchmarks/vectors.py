@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 
 import numpy as np
@@ -23,6 +23,22 @@ TABLE = Table("trades", key=["trade"], columns={"trade": "bigint", "book": "bigi
 MEASURES = {"pnl": {"sum": "pnl"}, "var": {"array_quantile": "pnl", "q": QUANTILE}}
 WORST_TRADES = CubeQuery(["var"], ["trade"], order=[{"by": "var"}], limit=10)
 BY_BOOK = CubeQuery(["var"], ["book"])
+
+FIRM_TRADES = 100_000
+CURRENCIES = 4
+DATED_TRADES = Table(
+    "trades",
+    key=["as_of", "trade"],
+    columns={"as_of": "date", "trade": "bigint", "book": "bigint", "currency": "bigint", "pnl": "double[]"},
+)
+RATES = Table("rates", key=["currency"], columns={"currency": "bigint", "rate": "double"})
+BY_TRADE = {"pnl": {"sum": "pnl * rates.rate"}}
+BY_CURRENCY = {
+    "local": {"sum": "pnl"},
+    "rate": {"lookup": "rates.rate", "by": {"currency": "currency"}},
+    "converted": {"formula": "local * rate"},
+    "pnl": {"per": ["currency"], "aggregate": "sum", "of": "converted"},
+}
 
 Numbers = NDArray[np.float64]
 
@@ -44,6 +60,90 @@ def compare_with_numpy(rows: int) -> Iterator[Sequence[Case]]:
             Case(f"vectors-{name}", title, ours, {"numpy": partial(_time_numpy, theirs)}, Target(limit))
             for name, title, ours, theirs, limit in cases
         ]
+
+
+@contextlib.contextmanager
+def compare_after_changes(rows: int) -> Iterator[Sequence[Case]]:
+    """Yield the value at risk of the firm after an amendment, and after a new exchange rate."""
+    with Database.open(tables=[DATED_TRADES, RATES], references=["trades.currency -> rates.currency"]) as database:
+        firm = _Firm(database, min(FIRM_TRADES, rows // 10))
+        yield [
+            Case(
+                "vectors-amended", "Value at risk of the firm after one amendment", firm.time_after_amendment,
+                {"the unchanged query": firm.time_unchanged}, Target(3),
+            ),
+            Case(
+                "vectors-rate", "… after a new rate, converted by currency", firm.time_after_rate,
+                {"converting each trade": firm.time_joined_after_rate}, Target(0.1),
+            ),
+        ]  # fmt: skip
+
+
+class _Firm:
+    """Trades in several currencies. One cube converts their sums, and another one each trade."""
+
+    def __init__(self, database: Database, trades: int) -> None:
+        self._database = database
+        self._chance = np.random.default_rng(1)
+        self._pnl: Numbers = self._chance.normal(size=(trades, SCENARIOS))
+        self._rates = np.ones(CURRENCIES)
+        self._commit_rates()
+        self._commit_trades(np.arange(trades))
+        self._converting, self._joining = (self._open_cube(measures) for measures in (BY_CURRENCY, BY_TRADE))
+
+    def time_unchanged(self) -> float:
+        """Time the query as it runs on an aggregate that is up to date."""
+        self._converting.aggregates.advance().result()
+        return self._time_query(self._converting)
+
+    def time_after_amendment(self) -> float:
+        """Time the second of two amendments, because only a repeated query has running sums."""
+        for trade in self._chance.integers(len(self._pnl), size=2):
+            self._pnl[trade] = self._chance.normal(size=SCENARIOS)
+            self._commit_trades(np.array([trade]))
+            elapsed_ms = self._time_query(self._converting)
+        return elapsed_ms
+
+    def time_after_rate(self) -> float:
+        self._commit_rates()
+        return self._time_query(self._converting)
+
+    def time_joined_after_rate(self) -> float:
+        self._commit_rates()
+        return self._time_query(self._joining)
+
+    def _open_cube(self, measures: Mapping[str, object]) -> Cube:
+        dimensions = {"AsOf": {"levels": ["as_of"], "slicing": True}, "Book": ["book"], "Currency": ["currency"]}
+        var = {"var": {"formula": f"-array_quantile(pnl, {QUANTILE})"}}
+        definition = CubeDefinition.of(
+            "risk", base="trades", dimensions=dimensions, measures={**measures, **var}, aggregates="none"
+        )
+        cube = Cube.of(definition, self._database)
+        if measures is BY_CURRENCY:  # each new rate would outdate an aggregate of the other cube
+            cube.aggregates.build(cube.aggregates.shape(["as_of", "currency"])).result()
+        return cube
+
+    def _commit_rates(self) -> None:
+        self._rates[1] = self._chance.uniform(0.5, 2)
+        self._database.commit([Insert("rates", pa.table({"currency": np.arange(CURRENCIES), "rate": self._rates}))])
+
+    def _commit_trades(self, trades: NDArray[np.int64]) -> None:
+        columns = {
+            "as_of": np.full(len(trades), "2025-01-06", "datetime64[D]"),
+            "trade": trades,
+            "book": trades % BOOKS,
+            "currency": trades % CURRENCIES,
+            "pnl": pa.ListArray.from_arrays(np.arange(len(trades) + 1) * SCENARIOS, self._pnl[trades].ravel()),
+        }
+        self._database.commit([Insert("trades", pa.table(columns))])
+
+    def _time_query(self, cube: Cube) -> float:
+        started = time.process_time()
+        ((var,),) = cube.query_sync(CubeQuery(["var"])).rows
+        elapsed_ms = (time.process_time() - started) * 1000
+        rates = self._rates[np.arange(len(self._pnl)) % CURRENCIES]
+        np.testing.assert_allclose(np.array(var), -np.quantile(np.einsum("t,ts", rates, self._pnl), QUANTILE))
+        return elapsed_ms
 
 
 class _Portfolio:
