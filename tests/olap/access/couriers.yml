@@ -80,6 +80,7 @@ schemas:
                   activity: {per: [driver], of: rows, order: {descending: true}, format: "0", visible: true,
                              caption: Activity, description: The parcels of a driver.}
               Income: {levels: {income: {per: [driver], of: wages}}}
+              Leg: {elements: delays, caption: Leg, description: A part of the way., folder: Ways, visible: true}
             measures:
               rows: {count: "*", caption: Rows, description: All parcels., better: lower, folder: Counts, format: "0", visible: true}
               shipped: {sum: pieces}

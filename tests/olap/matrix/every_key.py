@@ -120,6 +120,9 @@ class Couriers:
             for other, body in [*cube["measures"].items()]:
                 if other in cube["measures"] and name in body.values():
                     self._drop(cube, section, other)
+            for other, body in [*cube["dimensions"].items()]:
+                if isinstance(body, dict) and body.get("elements") == name:
+                    self._drop(cube, "dimensions", other)
 
 
 def name_feature(cube, section, name):
@@ -134,7 +137,7 @@ def name_feature(cube, section, name):
         return f"`{kind}`" + "".join(f" with `{key}`" for key in ("each", "signs") if key in body)
     if is_measured(body):
         return "a level from a measure"
-    return next((f"`{key}`" for key in ("through", "tree", "slicing") if key in body), "a level")
+    return next((f"`{key}`" for key in ("through", "tree", "slicing", "elements") if key in body), "a level")
 
 
 def is_measured(dimension):

@@ -49,6 +49,10 @@ def list_requests(measures, members, turn):
         else:
             yield QUERY, {"measures": ["shipped"], "levels": ["firm"], "where": {level: {"not": [member]}}}
             yield next(outputs["rows"]), {"coordinates": {level: member}, "columns": ["pieces", "driver"]}
+    if "leg" in members:
+        worst = {"measures": ["delays", "shipped"], "levels": ["leg"], "order": [{"by": "delays", "descending": True}]}
+        names = [name for name in list_outputs("cells") if "/sql" not in name]  # there, the level is no column
+        yield from ((name, worst) for name in names[turn::2])
     for measure in (each for each in EXPLAINED[turn::2] if each in measures):
         yield next(outputs["change"]), {"measure": measure, **MONTHS, "levels": ["service"]}
     yield PLAIN["change"], {"measure": "shipped", **MONTHS}
