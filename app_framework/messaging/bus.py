@@ -6,6 +6,7 @@ responses, streams and back-pressure are implemented once for all buses, in `Rpc
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from types import MappingProxyType
@@ -14,6 +15,7 @@ from typing import Literal, Protocol
 from app_framework.messaging import defaults
 
 NO_HEADERS: Mapping[str, str] = MappingProxyType({})
+ARRIVALS = itertools.count()
 
 EventKind = Literal["disconnected", "reconnected", "slow-consumer", "lame-duck", "closed", "error"]
 
@@ -27,12 +29,14 @@ class Message:
         data: the payload.
         headers: the headers by name.
         reply: the subject on which the sender expects a response; empty if it expects none.
+        arrival: a number that orders the messages of a publisher across the subscriptions of one process.
     """
 
     subject: str
     data: bytes = b""
     headers: Mapping[str, str] = field(default_factory=lambda: NO_HEADERS)
     reply: str = ""
+    arrival: int = field(default_factory=ARRIVALS.__next__, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,17 +9,26 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Any, cast
 
 from nats.aio.client import Client, Srv
+from nats.aio.msg import Msg
 from nats.aio.subscription import Subscription
 from nats.aio.transport import TcpTransport
 from nats.errors import Error
 from nats.protocol.parser import PERMISSIONS_ERR
 
+from app_framework.messaging.bus import ARRIVALS
 from app_framework.messaging.connection import NO_TLS, NatsConnection, create_context, expects_tls, read_early_greeting
 from app_framework.messaging.server_errors import read_server_error
+
+
+@dataclass
+class NumberedMsg(Msg):
+    """A message with its place among those of all subscriptions, each of which nats-py queues separately."""
+
+    arrival: int = field(default_factory=ARRIVALS.__next__)
 
 
 class NatsClient(Client):
@@ -30,6 +39,8 @@ class NatsClient(Client):
         on_server_error: called with the text of every `-ERR`. nats-py would report only a few of them.
         predecessor: a client whose servers have named further ones, which this one tries as well.
     """
+
+    msg_class = NumberedMsg
 
     def __init__(
         self, connection: NatsConnection, on_server_error: Callable[[str], None], predecessor: NatsClient | None = None

@@ -53,7 +53,8 @@ def message(subject: str, *, key: str = "") -> Callable[[C], C]:
 
     Args:
         subject: the subject on which it is sent, without wildcards.
-        key: a field or property. A durable listener gets events with the same value one at a time, in order.
+        key: a field or property. A listener gets events with the same value one at a time and in order, also if their
+            types differ. Only for a durable listener does this hold across the processes that share its events.
 
     Raises:
         TypeError: when the subject is missing, or the class has no such field.
