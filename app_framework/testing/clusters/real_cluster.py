@@ -9,6 +9,7 @@ import pickle
 import shutil
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _MAIN = "app_framework.testing.clusters.real_node"
+STATUS_TIMEOUT_S = 5.0
+STATUS_POLL_S = 0.01
 
 
 class RealCluster(ApplicationCluster):
@@ -104,6 +107,19 @@ class RealCluster(ApplicationCluster):
     def wipe(self, name: str) -> None:
         shutil.rmtree(data := self._await_disk(name))
         data.mkdir()
+
+    @override
+    def unsettled(self) -> list[str]:
+        # A status that was written before the caller's last commit would not show it.
+        requests = {name: self._folder / name / "status.request" for name in self.nodes if self.status_of(name)}
+        for request in requests.values():
+            request.touch()
+        until_s = time.monotonic() + STATUS_TIMEOUT_S
+        while silent := [name for name, file in requests.items() if file.exists() and self.processes[name].alive]:
+            if time.monotonic() > until_s:
+                return [f"{name} does not report its status" for name in silent]
+            time.sleep(STATUS_POLL_S)
+        return super().unsettled()
 
     @override
     def status_of(self, name: str) -> NodeStatus | None:

@@ -57,8 +57,11 @@ async def _serve(context: ApplicationContext, status_file: Path, ready_file: Pat
         status = None
         replace_file(ready_file, json.dumps({"http": context.addresses["http"]}).encode(), is_durable=False)
         while not stop.done():
+            is_awaited = (status_request := status_file.with_name("status.request")).exists()
             if status != (status := read_status(context)):
                 replace_file(status_file, json.dumps(asdict(status)).encode(), is_durable=False)
+            if is_awaited:
+                status_request.unlink()
             if (request := status_file.with_name("rows.request")).exists():
                 await asyncio.to_thread(_send_rows, context, request)
             await asyncio.wait([stop], timeout=STATUS_EVERY_S)

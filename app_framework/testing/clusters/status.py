@@ -18,8 +18,8 @@ class NodeStatus:
     term: int  # the term in which it leads; 0 if it does not
     members: Sequence[str]  # the active members that it knows
     waiting: Sequence[str]  # the things that it has yet to do, as the ends of sentences
-    data_cubes: Sequence[Sequence[str]]  # name, cluster and application of each one
-    query_cubes: Sequence[Sequence[Any]]  # name, cluster, applications, and the nodes and cubes that each one knows
+    data_cubes: Sequence[Sequence[Any]]  # name, cluster, application, and the newest version
+    query_cubes: Sequence[Sequence[Any]]  # name, cluster, applications, and the version of each known data cube
     distrusts_links: bool  # whether a link has been broken lately
     has_diverged: bool  # whether it has stopped deciding, because the majority has another history
     streams: Mapping[str, int | None] = field(default_factory=dict)  # see `StreamTables.list_positions`
@@ -34,9 +34,9 @@ def read_status(context: ApplicationContext) -> NodeStatus:
         joined = [
             (name, data_cube) for name, data_cube in distribution.data_cubes.items() if data_cube.state != "stopped"
         ]
-        data_cubes = [(name, data_cube.cluster, data_cube.application) for name, data_cube in joined]
+        data_cubes = [(name, cube.cluster, cube.application, cube._find_newest()) for name, cube in joined]
         for name, query_cube in distribution.query_cubes.items():
-            known = [f"{data.node}/{data.cube}" for data in query_cube.nodes if data.state in ("active", "refused")]
+            known = query_cube._list_known_versions()
             query_cubes += (
                 [(name, query_cube.cluster, [*query_cube.applications], known)] if query_cube.state == "started" else []
             )
@@ -65,9 +65,14 @@ def unsettled(statuses: Mapping[str, NodeStatus | None]) -> Iterator[str]:
             if other not in status.members and other in theirs.members:  # otherwise, it was removed
                 yield f"{name} does not see {other} as active"
             for cube, cluster, applications, known in status.query_cubes:
-                for data_cube, its_cluster, application in theirs.data_cubes:
-                    if its_cluster == cluster and application in applications and f"{other}/{data_cube}" not in known:
+                for data_cube, its_cluster, application, version in theirs.data_cubes:
+                    id_ = f"{other}/{data_cube}"
+                    if its_cluster != cluster or application not in applications:
+                        continue
+                    if id_ not in known:
                         yield f"query cube {cube!r} of {name} has not discovered {data_cube!r} of {other}"
+                    elif known[id_] is not None and known[id_] < version:
+                        yield f"query cube {cube!r} of {name} sees {id_} at version {known[id_]} of {version}"
 
 
 def find_component(context: ApplicationContext, name: str) -> Any:

@@ -95,3 +95,26 @@ def test_a_cube_that_is_not_distributed_needs_equal_rows(distribution: Distribut
     with pytest.raises(ValueError, match="applications that run: rides"):
         distribution.oracle("bikes")
     assert distribution.unsimulated == ()
+
+
+@pytest.mark.slow
+def test_settle_waits_until_a_query_cube_knows_each_commit(distribution: DistributionTestHelper) -> None:
+    """Also one to a branch, and one to a table that the cube does not read."""
+    desk = {
+        "database.tables.trades.columns": {"desk": "text", "loss": "int"},
+        "database.tables.notes.columns": {"note": "text"},
+        "schemas.Risk.base": "trades",
+        "schemas.Risk.cubes.desk": {"dimensions": {"Desk": ["desk"]}, "measures": {"loss": {"sum": "loss"}}},
+        "distribution.data-cubes.desk.application": "risk",
+    }
+    firm = {"distribution.query-cubes.firm.applications.risk.distributing-levels": ["desk"]}
+    data, query = distribution.cluster(Application("risk"), nodes={"data": desk, "query": firm})
+    data.client.post("/database/branches", json={"name": "stress"}).raise_for_status()
+    for branch in ("master", "stress"):
+        for count in (1, 2, 3):
+            rows = [{"desk": branch, "loss": 1}]
+            data.client.post("/database/tables/trades/rows", json=rows, params={"branch": branch}).raise_for_status()
+            distribution.settle()
+            assert query.query(["loss"], where={"desk": branch}, branch=branch).value == count
+    data.client.post("/database/tables/notes/rows", json=[{"note": "calm"}]).raise_for_status()
+    distribution.settle()
