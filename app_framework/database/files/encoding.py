@@ -1,4 +1,4 @@
-"""Recognition of character encodings, and the error for a file that is written in another one."""
+"""The encoding of a text file: that of its byte order mark, the configured one, or UTF-8. It is never guessed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from io import IncrementalNewlineDecoder
 from pathlib import Path
 from typing import Literal
 
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.errors import FileRefusedError, setting
 
 PIECE_BYTES = 1 << 20
 START_BYTES = 1 << 12
@@ -21,6 +21,20 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_USUAL = {
+    "windows-1252": "Western European languages",
+    "windows-1250": "Central European ones",
+    "windows-1251": "Cyrillic",
+    "windows-1253": "Greek",
+    "windows-1256": "Arabic",
+    "cp932": "Japanese",
+    "gb18030": "simplified Chinese",
+    "cp950": "traditional Chinese",
+    "cp949": "Korean",
+}
+_CHOOSE_ENCODING = "Set the encoding in which it was saved. That is usually " + ", ".join(
+    f"{setting('encoding', name)} for {script}" for name, script in _USUAL.items()
 )
 
 
@@ -44,13 +58,17 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
         FileRefusedError: the encoding is unknown, or the file is written in another one.
     """
     with path.open("rb") as opened:
-        start = opened.read(START_BYTES)
+        start = opened.readline(START_BYTES) + opened.read(1)
     marked = next((name for bom, name in _BYTE_ORDER_MARKS if start.startswith(bom)), "")
-    chosen = marked or (_known(encoding) if encoding else _guess_unmarked_encoding(start))
-    if chosen in ("utf-16", "utf-32") and not marked:  # Python refuses them without a mark
-        chosen = found if (found := _guess_unmarked_encoding(start)).startswith(chosen) else f"{chosen}-le"
+    chosen = marked or (_known(encoding) if encoding else UTF_8)
+    if chosen in ("utf-16", "utf-32") and not marked:
+        advice = f"Set {setting('encoding', f'{chosen}-le')} or {setting('encoding', f'{chosen}-be')}"
+        raise FileRefusedError("it has no byte order mark", file=file, advice=advice)
     if chosen not in (UTF_8, "utf-8-sig"):
         return TextForm(chosen, "")
+    if b"\0" in start:  # the decoder would accept them, and turn a file in UTF-16 into other text
+        advice = f"If it is UTF-16, set {setting('encoding', 'utf-16-le')} or {setting('encoding', 'utf-16-be')}"
+        raise FileRefusedError("it is not text in UTF-8, because it has zero bytes", file=file, advice=advice)
     decoder = IncrementalNewlineDecoder(codecs.getincrementaldecoder(UTF_8)(), translate=False)
     before = 0
     with path.open("rb") as opened:
@@ -60,9 +78,9 @@ def text_form(path: Path, encoding: str = "", *, file: str = "") -> TextForm:
                 decoder.decode(piece, final=not piece)
             except UnicodeDecodeError as error:
                 # The decoder may hold the beginning of a character from the piece before.
-                raise _describe_invalid_utf_8(
-                    path, before + len(piece) - len(error.object) + error.start, file
-                ) from None
+                line = _count_line(path, before + len(piece) - len(error.object) + error.start)
+                reason = f"the byte 0x{error.object[error.start]:02X} is not UTF-8"
+                raise FileRefusedError(reason, file=file, line=line, advice=_CHOOSE_ENCODING) from None
             if not piece:
                 break
             before += len(piece)
@@ -78,20 +96,6 @@ def is_utf_8(path: Path) -> bool:
         return False
 
 
-def _guess_unmarked_encoding(start: bytes) -> str:
-    """Return the encoding of a file without a byte-order mark.
-
-    In UTF-16 and UTF-32, digits, separators and line ends have zero bytes at fixed places. UTF-8 has none.
-    """
-    if b"\0" in start:
-        for name in ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be"):
-            text = codecs.getincrementaldecoder(name)("replace").decode(start)
-            is_text = all(sign >= " " or sign in "\t\r\n" for sign in text) and "\ufffd" not in text
-            if is_text and 5 * sum(map(str.isascii, text)) > len(text):
-                return name
-    return UTF_8
-
-
 def _known(encoding: str) -> str:
     try:
         found = codecs.lookup(encoding)
@@ -99,37 +103,14 @@ def _known(encoding: str) -> str:
         found = None
     # Python also has encodings that are not character sets.
     if found is None or found.name in NOT_OF_FILES or not found._is_text_encoding:
-        raise FileRefusedError(
-            f"there is no encoding {encoding!r}",
-            advice="Common ones are `utf-8`, `utf-16`, `windows-1252` and `iso-8859-15`",
-        )
+        raise FileRefusedError(f"there is no encoding {encoding!r}", advice=_CHOOSE_ENCODING)
     return found.name
 
 
-def _describe_invalid_utf_8(path: Path, at: int, file: str) -> FileRefusedError:
-    """Describe the first byte that is not UTF-8 by its line, and show the line in the most common other encoding."""
+def _count_line(path: Path, at: int) -> int:
+    """Return the number of the line with a byte."""
+    line = 1
     with path.open("rb") as opened:
-        line = 1
-        found = b""
-        passed = 0
-        while text := opened.readline(PIECE_BYTES):
-            found = text
-            if passed + len(text) > at:
-                break
-            passed += len(text)
-            line += text.endswith(b"\n")
-    byte = found[at - passed]
-    if b"\0" in found:
-        return FileRefusedError(
-            "it is not text, or it is UTF-16 without a byte order mark",
-            file=file,
-            line=line,
-            advice="Set `encoding: utf-16-le`",
-        )
-    other = found[max(0, at - passed - 20) : at - passed + 20].decode("cp1252", "replace").strip()
-    return FileRefusedError(
-        f"the byte 0x{byte:02X} is not UTF-8",
-        file=file,
-        line=line,
-        advice=f"Set `encoding`; with `encoding: windows-1252` the text reads {other!r}",
-    )
+        while piece := opened.read(min(PIECE_BYTES, at - opened.tell())):
+            line += piece.count(b"\n")
+    return line

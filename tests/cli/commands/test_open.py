@@ -100,7 +100,7 @@ def test_a_saved_view_is_there_when_the_file_is_opened_again(
         ("data", None, "data: the folder has no files that can be read"),
         ("data/*.csv", None, "no file matches data/*.csv"),
         ("empty.csv", b"", "empty.csv: the file has no rows"),
-        ("image.csv", bytes(range(256)) * 9, "image.csv, line 2: it is not text"),
+        ("image.csv", bytes(range(256)) * 9, "image.csv: it is not text"),
         ("latin.csv", "größe\n1\n".encode("cp1252"), "--set encoding=windows-1252"),
         (
             "dates.csv",

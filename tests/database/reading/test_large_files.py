@@ -76,10 +76,10 @@ def test_the_engine_reads_the_rows_between_titles_and_footers(
     lines = ['Report of 5" disks', "", "city;n", *(f'"Köln; {row}";{row},5' for row in range(30)), "", "by me", ";"]
     path = tmp_path / "a.csv"
     path.write_bytes(end.join(lines).encode(encoding))
-    expected, _ = read(reader, path, "csv", skip_last_rows=1)
+    expected, _ = read(reader, path, "csv", skip_last_rows=1, encoding=encoding)
     assert "('Köln; 29', 29.5)]" in str(expected)
     monkeypatch.setattr(prepared_file, "COPIED_BYTES_MIN", 0)
-    assert read(reader, path, "csv", skip_last_rows=1) == (expected, True)
+    assert read(reader, path, "csv", skip_last_rows=1, encoding=encoding) == (expected, True)
 
 
 def test_a_load_moves_a_bar_to_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

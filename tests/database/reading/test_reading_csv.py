@@ -135,12 +135,6 @@ def test_the_decimal_sign_is_recognised_where_only_one_is_possible(
          " A value that contains the separator needs quotes")),
         ('id,city\n1,"Graz\n2,Wien\n', {}, (', line 2: a value begins with " and never ends.'
          ' Set `quote: none` if " is part of the text')),
-        (
-            b"id,city\n1,M\xe1laga\n",
-            {},
-            (", line 2: the byte 0xE1 is not UTF-8."
-            " Set `encoding`; with `encoding: windows-1252` the text reads '1,M\u00e1laga'"),
-        ),
         ("", {}, ": the file has no rows"),
         (
             "region,2023,2024\nNorth,1,2\n",
