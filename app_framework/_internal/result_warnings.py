@@ -25,6 +25,8 @@ LOST = "lost"
 """The node has started without commits that it had, and nobody has accepted that yet."""
 MISSED = "missed"
 """A write was made without the node, and may concern its rows."""
+DROPPED = "dropped"
+"""`keep` has deleted the rows of some dates from the `table` of the node, and other nodes still have theirs."""
 
 DOCUMENTS = "the documents of "
 """The beginning of the `source` of a table that follows a collection."""
@@ -126,6 +128,8 @@ def describe_warning(warning: ResultWarning, show: Callable[[object], str] = str
         return f"{table} on {node} has left out {warning['count']:,} of {warning['source']} ({why})"
     if reason == LEFT_OUT:
         return f"{node} has left out rows that are in conflict or do not fit the columns"
+    if reason == DROPPED:
+        return f"{table} on {node} no longer keeps its rows{which}"
     if reason == LOST:
         return f"{node} has lost commits, as with an old or empty disk"
     if reason == MISSED:

@@ -13,7 +13,7 @@ from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.model.schema import placement_of
 from app_framework.database.properties import TableProperties
-from app_framework.database.retention import Retention
+from app_framework.database.retention import BaseRetention
 from app_framework.database.usage import DatabaseUsage
 
 
@@ -21,7 +21,7 @@ class DatabaseHealth(HealthIndicator):
     """UP while the engine responds, UNKNOWN while a table lacks rows of its source, DOWN while `keep` is held up."""
 
     def __init__(
-        self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[Retention] = ()
+        self, database: Database, lakes: Sequence[TableFeed] = (), retentions: Sequence[BaseRetention] = ()
     ) -> None:
         self._retentions = retentions
         self._lakes = lakes

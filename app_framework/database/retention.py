@@ -23,9 +23,9 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
-from app_framework.database.model.retention_period import parse_retention_period
+from app_framework.database.model.retention_period import TIME_FAMILIES, count_retained_values, parse_retention_period
 from app_framework.database.model.schema import Reference
-from app_framework.database.versions.receipt import RETENTION, Receipt
+from app_framework.database.versions.receipt import RETAINED_FROM, RETENTION, Receipt
 from app_framework.database.versions.row_origins import RowOrigins
 from app_framework.errors import FrameworkError, UserError, near_matches, plain_words
 
@@ -37,7 +37,44 @@ LEAP_MAX = timedelta(days=2)
 """The longest time since the last run after which the clock is still believed."""
 
 
-class Retention(ABC):
+class BaseRetention(ABC):
+    """Deletes old data in the background.
+
+    Args:
+        name: the subject of messages: ``table sales``.
+
+    Attributes:
+        problem: the reason why nothing is deleted; empty if the last run has succeeded.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.problem = ""
+        self._name = name
+        self._tasks = BackgroundTasks(RETENTION.format(name))
+
+    @abstractmethod
+    async def could_spoil_start(self) -> bool:
+        """Return whether a run could remove data that the previous configuration needs if this start fails."""
+
+    @abstractmethod
+    async def start(self) -> None:
+        """Run once, and then in the background."""
+
+    async def stop(self) -> None:
+        """Begin no further run."""
+        await self._tasks.stop()
+
+    def _report_error(self, error: Exception) -> None:
+        self._report(plain_words(error), None if isinstance(error, OSError | UserError | FrameworkError) else error)
+
+    def _report(self, reason: str, unexpected: Exception | None = None) -> None:
+        problem = f"`keep` of {self._name} deletes nothing: {reason}"
+        if problem != self.problem:
+            _logger.warning("%s", problem, exc_info=unexpected)
+        self.problem = problem
+
+
+class Retention(BaseRetention):
     """Deletes what is older than a period.
 
     Args:
@@ -45,14 +82,10 @@ class Retention(ABC):
         period: the period that is retained, in words.
         database: has the clock, and the record of the last run.
         confirmed: the date that an operator has confirmed as today's.
-
-    Attributes:
-        problem: the reason why nothing is deleted; empty if the last run has succeeded.
     """
 
     def __init__(self, name: str, period: str, database: Database, confirmed: date | None) -> None:
-        self.problem = ""
-        self._name = name
+        super().__init__(name)
         self._period = parse_retention_period(period)
         self._setting = period
         self._database = database
@@ -60,23 +93,18 @@ class Retention(ABC):
         self._clock = self._core.clock
         self._confirmed = confirmed
         self._source = RETENTION.format(name)
-        self._tasks = BackgroundTasks(self._source)
 
+    @override
     async def could_spoil_start(self) -> bool:
-        """Return whether a run could remove data that the previous configuration needs if this start fails."""
         if not self._core.found_version:
             return False
         runs = await self._read_runs()  # a reload has removed those of its table
         return not runs or runs[-1].size != crc32(self._setting.encode())
 
+    @override
     async def start(self) -> None:
-        """Run once, and then in the background."""
         began = await self._run()
         self._tasks.start(self._run_hourly(began), "hourly run")
-
-    async def stop(self) -> None:
-        """Begin no further run."""
-        await self._tasks.stop()
 
     @abstractmethod
     async def _find_latest_day(self, today: date) -> date | None:
@@ -111,7 +139,7 @@ class Retention(ABC):
                 await self._delete_before(first, run)
                 self.problem = ""
         except Exception as error:
-            self._report(plain_words(error), None if isinstance(error, OSError | UserError | FrameworkError) else error)
+            self._report_error(error)
         return now
 
     async def _find_doubt(self, now: datetime, first: date) -> str:
@@ -124,12 +152,6 @@ class Retention(ABC):
         # Before the first run, only the data can contradict the clock.
         latest = await self._find_latest_day(now.date())
         return f"the newest data is from {latest}" if latest is not None and latest < first else ""
-
-    def _report(self, reason: str, unexpected: Exception | None = None) -> None:
-        problem = f"`keep` of {self._name} deletes nothing: {reason}"
-        if problem != self.problem:
-            _logger.warning("%s", problem, exc_info=unexpected)
-        self.problem = problem
 
 
 class RowRetention(Retention):
@@ -150,7 +172,10 @@ class RowRetention(Retention):
     @override
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         delete = Delete(self._table, Condition(self._write_before(first)))
-        commit = await self._core.submit_copy([delete], receipt=receipt, timeout_s=INTERVAL_S).wait()
+        boundary = write_boundary(self._table, first.isoformat())
+        commit = await self._core.submit_copy(
+            [delete], receipt=receipt, positions=boundary, timeout_s=INTERVAL_S
+        ).wait()
         if count := commit.rows[0]:
             await self._core.submit_commit_job(
                 lambda cursor: RowOrigins(cursor).record_expiry(self._table, count), INTERVAL_S
@@ -200,8 +225,13 @@ class LoggedRetention(RowRetention):
             _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
 
 
+def write_boundary(table: str, first: str) -> dict[str, Receipt]:
+    """Return the `positions` of a commit that deletes the rows of a table before some value."""
+    return {table: Receipt(RETAINED_FROM.format(table), "first", first, replaces=True)}
+
+
 def check_retention_column(
-    table: str, column: str, types: Mapping[str, DataType] | None, references: Sequence[Reference]
+    table: str, column: str, period: str, types: Mapping[str, DataType] | None, references: Sequence[Reference]
 ) -> Iterator[ModelProblem]:
     """Yield the reasons why a table cannot have `keep` with a column. `types` is None until its files are read."""
     path = ("database", "tables", table, "keep", column)
@@ -216,6 +246,10 @@ def check_retention_column(
     if column not in types:
         text = f"table {table!r} has no column {column!r}."
         yield ModelProblem(path, "UNKNOWN_COLUMN", text, near_matches(column, types), of_key=True)
-    elif types[column].family not in ("date", "timestamp", "zoned"):
+    elif count_retained_values(period) is not None:
+        if types[column].family not in (*TIME_FAMILIES, "integer"):
+            text = f"`{period}` needs a column with dates, timestamps or integers, and {column!r} is {types[column]}."
+            yield ModelProblem(path, "INVALID_KEEP", text, of_key=True)
+    elif types[column].family not in TIME_FAMILIES:
         text = f"`keep` needs a column with dates or timestamps, and {column!r} is {types[column]}."
         yield ModelProblem(path, "INVALID_KEEP", text, of_key=True)

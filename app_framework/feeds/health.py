@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from app_framework._internal.private_state import PrivateState
 from app_framework.boot import Health, HealthIndicator
-from app_framework.database.retention import Retention
+from app_framework.database.retention import BaseRetention
 from app_framework.feeds.feed import Feed
 
 
@@ -16,7 +16,7 @@ class FeedsHealth(HealthIndicator):
     reveals_data = True
 
     def __init__(
-        self, feeds: Sequence[Feed], retentions: Sequence[Retention] = (), private: PrivateState | None = None
+        self, feeds: Sequence[Feed], retentions: Sequence[BaseRetention] = (), private: PrivateState | None = None
     ) -> None:
         self._private = private
         self._retentions = retentions

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
-from app_framework._internal.result_warnings import ResultWarning, has_faults, is_incomplete
+from app_framework._internal.result_warnings import DROPPED, ResultWarning, has_faults, is_incomplete
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.errors import IncompleteAnswerError
@@ -78,6 +78,8 @@ def check_complete(missing: Sequence[ResultWarning], unavailable: Unavailable) -
     """
     if unavailable == "fail" and any(map(is_incomplete, missing)):
         action = 'The health endpoint has the cause. To read the result anyway, send "unavailable": "partial".'
+        if all(warning.get("reason") == DROPPED for warning in missing if is_incomplete(warning)):
+            action = 'Filter later dates. To read the result anyway, send "unavailable": "partial".'
         raise IncompleteAnswerError(missing, action)
 
 

@@ -10,6 +10,7 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.files.source_file import is_remote
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
+from app_framework.olap.model.dimension import MaxDefault
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import Table
@@ -35,7 +36,7 @@ def table_origins(properties: DatabaseProperties, tables: Iterable[Table]) -> Or
 def tables_behind(model: CubeModel, origins: Origins) -> set[str]:
     """Return the tables that queries of a cube can reach, and the other tables with the same rows."""
     joined = {join.table.name for join in model.joins.joins.values()}
-    return _add_copies(joined | list_looked_up(model.measures.values()), origins)
+    return _add_copies(joined | list_looked_up(model.measures.values()) | list_marker_tables(model), origins)
 
 
 def unruled_cubes(
@@ -75,6 +76,11 @@ def list_looked_up(measures: Iterable[Measure]) -> set[str]:
     """Return the tables in which some measures look up values."""
     calculations = (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
     return {calculation.table for calculation in calculations if isinstance(calculation, Lookup)}
+
+
+def list_marker_tables(model: CubeModel) -> set[str]:
+    """Return the tables from which slicing hierarchies read their defaults."""
+    return {hierarchy.default.table for hierarchy in model.hierarchies if isinstance(hierarchy.default, MaxDefault)}
 
 
 def _add_copies(tables: set[str], origins: Origins) -> set[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import product
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.model.quoting import quote
@@ -120,6 +121,27 @@ def list_members(cube: Queryable, level: str, versions: Mapping[str, int], query
     return [row[0] for row in cube.query_sync(every).rows]
 
 
+def read_defaults(cube: Queryable, model: NaiveModel, versions: Mapping[str, int], query: CubeQuery) -> None:
+    """Give a model the defaults that rows decide, as the cube chooses them. They depend on where the rows are."""
+    for level in model.undecided:
+        others = [other.full_name for other in model.slicing if other != level]
+        members = (list_members(cube, other, versions, query) for other in others)
+        model.slicing[level] = None
+        for coordinates in product(*members):
+            drillthrough = Drillthrough(
+                coordinates=dict(zip(others, coordinates, strict=True)),
+                columns=[level.full_name],
+                limit=1,
+                branch=query.branch,
+                version=_readable(cube, versions),
+                timeout=TIMEOUT_S,
+            )
+            with cube.drillthrough_sync(drillthrough) as rows:
+                if (row := next(iter(rows), None)) is not None:
+                    model.slicing[level] = row[0]
+                    break
+
+
 def _readable(cube: Queryable, versions: Mapping[str, int]) -> Mapping[str, int] | None:
     return versions if as_base(cube).keeps_versions else None
 
@@ -149,7 +171,7 @@ class GatheredCube:
         rows = gather(self.cube, raw.model, columns, self.versions, query, where={}, coordinates={})
         raw.load_trees(self.cube, self.versions)
         raw.fill(rows, columns, raw.model.computed)
-        raw.choose_defaults()
+        read_defaults(self.cube, raw.model, self.versions, query)
 
     def prepare(self, levels: Sequence[str]) -> None:
         """Do nothing: the nodes choose their aggregates."""

@@ -11,7 +11,7 @@ from app_framework.database.expressions.parser import ARRAY, ExpressionParser, N
 from app_framework.database.model.datatype import DOUBLE
 from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition, OrderDefinition
-from app_framework.olap.model.dimension import ElementLevel
+from app_framework.olap.model.dimension import ElementLevel, MaxDefault
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.arrays import write_as_formula
 from app_framework.verify.columns import Columns, NaiveColumn, local
@@ -66,7 +66,8 @@ class NaiveModel:
         levels: the levels by full name.
         hierarchies: the levels of each hierarchy by its full name, from coarse to fine.
         slicing: the first level of each slicing hierarchy, with its default member.
-        undecided: the slicing levels whose default is their first member, with the SQL that sorts groups of rows.
+        undecided: the slicing levels whose default rows decide, with the SQL that sorts groups of rows.
+        markers: those of them whose default is not their first member, but the largest value of a column.
         dates: the SQL of the date of each hierarchy that names one.
         measures: the measures by name.
         columns: the columns of `rows` that levels and measures read, by their SQL.
@@ -94,6 +95,7 @@ class NaiveModel:
         self.hierarchies: dict[str, tuple[NaiveLevel, ...]] = {}
         self.slicing: dict[NaiveLevel, object] = {}
         self.undecided: dict[NaiveLevel, str] = {}
+        self.markers: dict[NaiveLevel, MaxDefault] = {}
         self.dates: dict[str, str] = {}
         self.measures: dict[str, MeasureDefinition] = {
             measure.name: write_as_formula(measure) for measure in definition.measures
@@ -117,7 +119,10 @@ class NaiveModel:
                         self.dates[place] = self.expression(hierarchy.date)
                 if hierarchy.slicing:
                     self.slicing[found[0]] = hierarchy.default
-                    if hierarchy.default is None:
+                    default = hierarchy.default
+                    if marker := default if isinstance(default, MaxDefault) else MaxDefault.read(default):
+                        self.markers[found[0]] = marker
+                    if default is None or marker:
                         self.undecided[found[0]] = self._order(found[0], hierarchy.levels[0].order)
         for measure in definition.measures:
             if measure.kind in AGGREGATIONS and measure.argument != "*":  # `rows` has its columns from the beginning

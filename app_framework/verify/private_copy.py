@@ -21,6 +21,7 @@ from app_framework.olap.cube import Cube
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import CalculatedMeasure, built_on
 from app_framework.olap.model.definition import AggregatesDefinition, CubeDefinition, LevelDefinition, OrderDefinition
+from app_framework.olap.protected_tables import list_marker_tables
 from app_framework.verify.naive_model import TIMES
 
 if TYPE_CHECKING:
@@ -68,6 +69,7 @@ class PrivateCopy:
             measure.calculation for measure in cube.model.measures.values() if isinstance(measure, CalculatedMeasure)
         )
         tables |= {step.table: source.tables[step.table] for step in steps if isinstance(step, Lookup)}
+        tables |= {name: source.tables[name] for name in list_marker_tables(cube.model)}
 
         def read(cursor: Cursor, view: DataView) -> tuple[dict[str, ArrowStream], ArrowStream]:
             # Of a cube that shows only some rows to a user, these are the rows.

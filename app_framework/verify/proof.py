@@ -31,7 +31,7 @@ from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import same, without_zone
 from app_framework.verify.conditions import in_json
-from app_framework.verify.gathered_rows import gather, list_members, read_calendars_from
+from app_framework.verify.gathered_rows import gather, read_calendars_from, read_defaults
 from app_framework.verify.names import is_mentioned, named
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.statement import NaiveStatement
@@ -142,8 +142,7 @@ def _build_proof(
     measure = query.measures[0]
     document = query.to_dict()
     versions = answer.versions
-    for level in model.undecided:  # the rows of the proof may not have the first member
-        model.slicing[level] = next(iter(list_members(cube, level.full_name, versions, query)), None)
+    read_defaults(cube, model, versions, query)  # the rows of the proof may not have them
     raw.load_trees(cube, versions, query.branch)
     read_calendars_from(cube, raw, versions, query)
     statement = NaiveStatement(raw, document)

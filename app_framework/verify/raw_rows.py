@@ -127,9 +127,12 @@ class RawRows:
         self.run(f"CREATE OR REPLACE TEMP TABLE {quote(name)} AS {sql}")
 
     def choose_defaults(self) -> None:
-        """Give each slicing hierarchy without a default its first member. `rows` must have all rows of the cube."""
+        """Give each slicing hierarchy the default that rows decide. All rows of the cube's tables must be loaded."""
         for level, order in self.model.undecided.items():
-            first = self.run(f"SELECT {level.column} FROM {ROWS} GROUP BY 1 ORDER BY {order} LIMIT 1")
+            sql = f"SELECT {level.column} FROM {ROWS} GROUP BY 1 ORDER BY {order} LIMIT 1"
+            if marker := self.model.markers.get(level):
+                sql = f"SELECT max({quote(marker.column)}) FROM {quote(marker.table)}"
+            first = self.run(sql)
             self.model.slicing[level] = first[0][0] if first else None
 
     def show(self, time_zone: str = "", *, keep_calendars: bool = False) -> None:

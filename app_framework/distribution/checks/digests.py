@@ -1,4 +1,4 @@
-"""Digests of the rows of one node, by which a query cube compares it with others. No value leaves the node.
+"""Digests of the rows of one node, by which a query cube compares it with others. Only markers leave the node.
 
 A request is a cuboid whose first restriction names one of these kinds:
 
@@ -12,6 +12,7 @@ A request is a cuboid whose first restriction names one of these kinds:
 | `ROWS`      | path, columns  | `key`, `time`, `value` of each of its rows, and whether its key is `initial`      |
 | `USED`      | path           | each `key` that facts join, the time `since` of its row, their last time `until`  |
 | `UNMATCHED` | path           | the same, but only where another row could take the place of none or an older one |
+| `MARKER`    | none           | the value of `default: {max: …}` of the level of the cuboid                       |
 """
 # ruff: noqa: S608 - names are quoted, values are bound
 
@@ -32,7 +33,7 @@ from app_framework.distribution.protocol.contribution import JoinedTable
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
-from app_framework.olap.model.dimension import Join, Path, levels_of
+from app_framework.olap.model.dimension import Join, MaxDefault, Path, levels_of
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import (
     PartialAnswer,
@@ -59,6 +60,7 @@ ROWS = "rows"
 USED = "used"
 UNMATCHED = "unmatched"
 KEYS = "keys"
+MARKER = "marker"
 LOOKED_UP = "#"
 """The beginning of the path of a table that lookups read, before its name."""
 SAMPLE_ROWS = 10_000
@@ -177,6 +179,9 @@ class NodeDigests:
         cuboid = replace(query.cuboids[0], where=tuple(where))
 
         def read(cursor: Cursor, view: DataView) -> PartialAnswer:
+            if kind == MARKER:
+                sql = self._find_marker(cuboid).write_sql(view.sources)
+                return PartialAnswer(view.version, (cursor.arrow(sql),))
             if kind in (SAMPLE, HASHES, KEYS):
                 sql, parameters = self._write_facts(view.sources, cuboid, kind, arguments)
                 return PartialAnswer(view.version, (cursor.arrow(sql, parameters, query.rows_max),))
@@ -199,6 +204,12 @@ class NodeDigests:
     def _cube(self) -> CubeModel:
         assert self._model is not None, "only data cubes are asked for facts"
         return self._model
+
+    def _find_marker(self, cuboid: PartialCuboid) -> MaxDefault:
+        for hierarchy in self._cube.hierarchies:
+            if isinstance(hierarchy.default, MaxDefault) and cuboid.levels == (hierarchy.levels[0].full_name,):
+                return hierarchy.default
+        raise PartialQueryError("there is no such level with a marker")
 
     def _find_table(self, kind: object, arguments: Sequence[object]) -> tuple[_ComparedTable, list[str]]:
         path, *columns = map(str, arguments or [""])

@@ -20,8 +20,9 @@ from app_framework.olap.errors import (
     QueryError,
     QueryProblem,
 )
+from app_framework.olap.execution.slice_defaults import resolve_defaults
 from app_framework.olap.long_queries import is_long
-from app_framework.olap.partial.plan_splitter import Split, push_limit, resolve_defaults, split
+from app_framework.olap.partial.plan_splitter import Split, push_limit, split
 from app_framework.olap.planner.plan import QueryPlan, plan_cell, plan_members, plan_query
 from app_framework.olap.protected_tables import list_looked_up
 
@@ -99,7 +100,7 @@ class QueryPlanner:
     def split(self, view: View, plan: QueryPlan, first: Mapping[str, object]) -> Split:
         """Return the requests for a plan, with a limit if the nodes can apply it.
 
-        `first` has the first member of each slicing hierarchy without a default, by the full name of its first level.
+        `first` has the default of each slicing hierarchy that rows decide, by the full name of its first level.
         """
         found = split(resolve_defaults(plan, lambda level: first[level.full_name]))
         names = {name for aggregate in plan.aggregates for name in aggregate.applications}

@@ -22,6 +22,7 @@ from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Column, Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.builder.bridges import join_bridge, list_referenced, name_bridge, read_bridged_level
+from app_framework.olap.builder.markers import build_max_default
 from app_framework.olap.calendars.membership import CalendarFinder, CalendarRoles
 from app_framework.olap.model.aggregation import AGGREGATIONS, Aggregations, Argument
 from app_framework.olap.model.calendar import PARTS, STANDARD
@@ -48,6 +49,7 @@ from app_framework.olap.model.dimension import (
     JoinTree,
     Level,
     LevelOrder,
+    MaxDefault,
     Measured,
     Path,
     explain_bridged,
@@ -512,6 +514,11 @@ class DimensionBuilder:
     def _default(self, hierarchy: HierarchyDefinition, levels: Sequence[Level]) -> object:
         if hierarchy.default is None or not levels:
             return None
+        if isinstance(hierarchy.default, MaxDefault):  # in a query cube, whose data cubes have the table
+            return hierarchy.default
+        if isinstance(hierarchy.default, Mapping):
+            path = (*hierarchy.path, "default")
+            return build_max_default(hierarchy.default, levels[0], self._tree.base, self._reader, path)
         return self._member(hierarchy.default, levels[0].type, (*hierarchy.path, "default"))
 
     def _level(

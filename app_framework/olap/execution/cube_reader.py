@@ -26,6 +26,7 @@ from app_framework.olap.execution.attempt import Attempt
 from app_framework.olap.execution.cellstream import CellStream, read_batches
 from app_framework.olap.execution.diagnosis import diagnose
 from app_framework.olap.execution.drillthrough import RowPlan, RowSet, delivered
+from app_framework.olap.execution.slice_defaults import resolve_markers
 from app_framework.olap.execution.tree_nodes import NodeFinder
 from app_framework.olap.function_run import running_functions
 from app_framework.olap.planner.statement import Statement, write_sql
@@ -158,10 +159,14 @@ class CubeReader(ABC):
         with stream._borrow_cursor() as cursor:
             # Unknown nodes are refused, and the columns may have nodes too.
             found = self.find_nodes(cursor, view, replace(plan.cell, joins=plan.joins), query)
-        return self._open_rows(stream, view, replace(plan, cell=replace(plan.cell, tree=found.tree)), query)
+        cell = replace(plan.cell, tree=found.tree)
+        if cell.marker_tables:
+            cell = replace(found, joins=cell.joins)
+        return self._open_rows(stream, view, replace(plan, cell=cell), query)
 
     def find_nodes(self, cursor: Cursor, view: DataView, plan: QueryPlan, query: CubeQuery) -> QueryPlan:
-        """Return a plan after looking up the nodes of trees that it names."""
+        """Return a plan after looking up its default members with `max`, and the nodes of trees that it names."""
+        plan = resolve_markers(plan, view, cursor.rows, self._cube.node)
         if self._nodes is None:
             return plan
         if plan.tree.rule is not None:

@@ -157,12 +157,12 @@ class MissingNode(TypedDict):
     members: Annotated[dict[str, list[Scalar]], about("The members whose rows this concerns, by level.")]
     reason: NotRequired[
         Annotated[
-            Literal["misplaced", "refused", "differs", "behind", "left-out", "lost", "missed"],
+            Literal["misplaced", "refused", "differs", "behind", "left-out", "lost", "missed", "dropped"],
             about("Absent if the node does not respond."),
         ]
     ]
     moving: NotRequired[Annotated[bool, about("Of `misplaced`: the owner has these rows too, as during a move.")]]
-    table: NotRequired[Annotated[str, about("Of `differs`, `behind` and `left-out`.")]]
+    table: NotRequired[Annotated[str, about("Of `differs`, `behind`, `left-out` and `dropped`.")]]
     since: NotRequired[Annotated[str, about("Of `behind`: a time in ISO 8601.")]]
     source: NotRequired[Annotated[str, about("Of `left-out`: the collection or keyed table, in words.")]]
     count: NotRequired[Annotated[int, about("Of `left-out`: the number of documents or entries.")]]

@@ -37,7 +37,7 @@ DIMENSION = {
 }
 HIERARCHY = {
     "date": "Column or expression with a date, split into levels such as `year`. A cube with `parts` may map them.",
-    "default": "Member of a slicing hierarchy that a query reads unless it chooses one.",
+    "default": "Member of a slicing hierarchy that a query reads unless it chooses one, or `{max: table.column}`.",
     "levels": "Levels from coarse to fine.",
     "slicing": "Whether the members must not be added up, such as the versions of a budget.",
     "through": "Bridge table in which a fact may have several rows, such as its tags. The levels are read from there.",

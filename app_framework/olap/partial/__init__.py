@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
+    from app_framework.olap.execution.slice_defaults import resolve_defaults as resolve_defaults
     from app_framework.olap.partial.arrangement import ApplicationPart as ApplicationPart
     from app_framework.olap.partial.cell_merger import CellMerger as CellMerger
     from app_framework.olap.partial.distinct import KnownDictionaries as KnownDictionaries
@@ -24,7 +25,6 @@ if TYPE_CHECKING:
         Split as Split,
         distributable as distributable,
         project as project,
-        resolve_defaults as resolve_defaults,
         split as split,
     )
     from app_framework.olap.partial.query import (
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 lazy_exports(
     globals(),
     {
+        "app_framework.olap.execution.slice_defaults": ["resolve_defaults"],
         "app_framework.olap.partial.arrangement": ["ApplicationPart"],
         "app_framework.olap.partial.cell_merger": ["CellMerger"],
         "app_framework.olap.partial.distinct": ["KnownDictionaries"],
@@ -50,7 +51,6 @@ lazy_exports(
             "Split",
             "distributable",
             "project",
-            "resolve_defaults",
             "split",
         ],
         "app_framework.olap.partial.query": [
