@@ -29,6 +29,7 @@ from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
 from benchmarks.live.commits import compare_commits
 from benchmarks.live.dashboards import compare_dashboards
+from benchmarks.live.days import growth_with_days
 from benchmarks.live.table_size import compare_corrections, compare_sizes, compare_small_actions
 from benchmarks.loading import lake_tables, sample_data
 from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
@@ -310,6 +311,7 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
             "size-restart": Comparison(compare_sizes, 20),
             "small-actions": Comparison(compare_small_actions, 35),
             "corrections": Comparison(compare_corrections, 30),
+            "days": Experiment(growth_with_days, 1),
         },
     ),
     Section(
