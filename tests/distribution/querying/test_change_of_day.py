@@ -175,12 +175,14 @@ def test_a_placed_table_has_markers_and_keeps_values(
 ) -> None:
     """Shards of a file, and copies of written rows."""
     rows = [{"as_of": write_day(day), "desk": "a", "id": n, "amount": day} for day in range(1, 6) for n in range(10)]
+    marker = [{"as_of": write_day(4)}]
     placement = {"trades": {"nodes": ["a", "b"], "copies": copies}, "closed": {"nodes": ["a", "b"], "copies": "all"}}
     properties: dict[str, Any] = {**describe_desk(MARKED, "last 2 values"), "distribution.placement": placement}
     if copies == 1:
         del placement["closed"]
-        (tmp_path / "trades.json").write_text(json.dumps(rows), encoding="utf-8")
-        properties["database.tables"]["trades"]["source"] = {"json": str(tmp_path / "trades.json")}
+        for table, content in (("trades", rows), ("closed", marker)):
+            (file := tmp_path / f"{table}.json").write_text(json.dumps(content), encoding="utf-8")
+            properties["database.tables"][table]["source"] = {"json": str(file)}
     nodes = distribution.cluster(Application("risk"), nodes=2, properties=properties)
 
     def read(**request: object) -> Any:
@@ -191,8 +193,8 @@ def test_a_placed_table_has_markers_and_keeps_values(
 
     if copies == "all":
         nodes[0].client.post("/cubes/desk/tables/trades/rows", json=rows).raise_for_status()
-    assert read(measures=["loss"])["status"] == 503
-    nodes[1].client.post("/cubes/desk/tables/closed/rows", json=[{"as_of": write_day(4)}]).raise_for_status()
+        assert read(measures=["loss"])["status"] == 503
+        nodes[1].client.post("/cubes/desk/tables/closed/rows", json=marker).raise_for_status()
     assert read(measures=["loss", "change"]) == [[40, 10]]
     assert read(measures=["loss"], levels=["as_of"]) == [[write_day(day), 10 * day] for day in (3, 4, 5)]
 

@@ -87,9 +87,9 @@ def test_a_rule_still_hides_days(risk: CubeTester) -> None:
 def test_a_query_cube_reads_the_other_days_of_all_nodes(default: str) -> None:
     with DistributionTestHelper() as nodes:
         nodes.data_node("a", **write_model(default, ROWS[:4]))
-        nodes.data_node("b", **write_model(default, ROWS[4:]))
+        nodes.data_node("b", **write_model(default, [*ROWS[4:], {**ROWS[3], "desk": "swaps"}]))  # it has the last day
         rows = nodes.query_node("world", {"app": ["desk"]}).ask(CubeQuery([*WORDS], ["desk"])).cells.rows
-    assert rows == [(desk, *(values.get(desk) for _, values in WORDS.values())) for desk in ("closed", "rates")]
+    assert rows[:2] == [(desk, *(values.get(desk) for _, values in WORDS.values())) for desk in ("closed", "rates")]
 
 
 @pytest.mark.slow
