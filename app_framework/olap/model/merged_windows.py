@@ -20,6 +20,13 @@ def is_merged(name: str, known: Mapping[str, Measure], *, is_additive: bool = Tr
     return all(map(is_of_rows, parts)) and bool(aggregates) and needs_rows
 
 
+def is_over_array_sums(name: str, known: Mapping[str, Measure]) -> bool:
+    """Return whether a formula could be computed over the rows of several cells, if only windows merged arrays."""
+    others = [part for part in built_on([name], known) if not is_of_rows(part)]
+    is_of_arrays = bool(others) and all(isinstance(part, AggregateMeasure) and part.by_element for part in others)
+    return is_of_arrays and isinstance(known[name], FormulaMeasure)
+
+
 def is_of_rows(measure: Measure) -> bool:
     """Return whether a measure can be computed over the rows of several cells, if those that it reads can."""
     if isinstance(measure, AggregateMeasure):

@@ -17,7 +17,7 @@ from app_framework.olap.model.cube_model import (
     uses_of,
 )
 from app_framework.olap.model.dimension import Level, place_of
-from app_framework.olap.model.merged_windows import is_of_rows
+from app_framework.olap.model.merged_windows import is_of_rows, is_over_array_sums
 from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.planner.each_windows import counts_rows_again
 
@@ -81,6 +81,8 @@ def _explain_part(model: CubeModel, measure: Measure, level: Level, *, is_divide
                 f"{name} may count the same thing in several of them. To count it once, take `cumulative` of {name}"
                 " itself, and calculate with the result."
             )
+    if is_over_array_sums(measure.name, model.measures):
+        return f"{name} is computed from the arrays of each, and a window cannot add up arrays."
     step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
     if isinstance(step, Per) and not _is_per_slice(step, level):
         return (

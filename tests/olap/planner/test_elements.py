@@ -83,6 +83,7 @@ def test_a_quantile_beside_the_level_reads_all_elements(cube):
         ({"define": {"x": {"total": "pnl", "hierarchy": "Scenario"}}}, "has the positions"),
         ({"define": {"x": {"expression": "scenario // 2"}}}, "has the positions"),
         ({"define": {"scenario": {"formula": "1"}}}, "has 'scenario' already"),
+        ({"levels": ["scenario"], "where": {"scenario": {"relative": "last 3 days"}}}, "'scenario' is not a date"),
         ({"levels": ["scenario"], "where": {"scenario": "worst"}}, "where.scenario"),
     ],
 )
@@ -105,6 +106,17 @@ def test_what_would_mislead_is_refused_with_the_cause(cube, query, reason):
 def test_a_wrong_declaration_is_refused(dimension, reason):
     with pytest.raises(ModelError, match=reason), open_cube(dimensions=dimension):
         pass
+
+
+@pytest.mark.parametrize(
+    "walk", [{"cumulative": "x", "level": "desk"}, {"closing": "x", "level": "desk", "per": ["book"]}]
+)
+def test_statistics_of_arrays_are_not_added_up_in_silence(cube, walk):
+    for formula in ("var", "array_sum(pnl) / trades", "array_length(pnl)"):
+        with pytest.raises(QueryError, match="would add up the value of 'x' for each"):
+            read(cube, ["y"], ["desk"], define={"x": {"formula": formula}, "y": walk})
+    for formula in ("array_sum(pnl)", "-array_element(pnl, 1)"):
+        assert read(cube, ["y"], ["desk"], define={"x": {"formula": formula}, "y": walk})
 
 
 def test_members_rows_and_plans_know_the_level(cube):
