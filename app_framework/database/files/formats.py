@@ -16,10 +16,13 @@ LakeFormat = Literal["delta", "iceberg"]
 LAKES: Mapping[str, LakeFormat] = MappingProxyType({"delta": "delta", "iceberg": "iceberg"})
 """The formats of tables that consist of many files and a log, by the name of their property."""
 
-_OF_TEXTS = frozenset({"decimal", "thousands", "date_format", "century_start", "null_values", "convert_texts"})
+_OF_SETS = frozenset({"allow_missing_columns", "allow_duplicate_files"})
+_OF_TEXTS = frozenset(
+    {"decimal", "thousands", "negative_mark", "date_format", "century_start", "null_values", "convert_texts"}
+)
 _OF_ROWS = frozenset(
     {"header", "range", "skip_rows", "skip_last_rows", "skip_totals", "skip_footers", "skip_repeated_headers"}
-    | {"null_words", "allow_missing_columns"}
+    | {"null_words"}
 )
 
 
@@ -53,7 +56,7 @@ _JSON = FormatTraits(
     media_types=("application/json",),
     source="json",
     source_files="JSON or NDJSON files",
-    settings=_OF_TEXTS | {"encoding", "path", "flatten"},
+    settings=_OF_SETS | _OF_TEXTS | {"encoding", "path", "flatten"},
     is_text=True,
     objects="app_framework.database.parsing.json_rows:json_objects",
 )
@@ -72,7 +75,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             media_types=("text/csv", "application/csv"),
             source="csv",
             source_files="CSV files",
-            settings=_OF_TEXTS | _OF_ROWS | {"encoding", "delimiter", "quote", "escape", "comment", "fill_short_rows"},
+            settings=_OF_SETS | _OF_TEXTS | _OF_ROWS | {"encoding", "delimiter", "quote", "escape", "comment", "fill_short_rows"},
             is_text=True,
         ),
         "xlsx": FormatTraits(
@@ -85,7 +88,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             ),
             source="xlsx",
             source_files="Spreadsheets, also of OpenDocument",
-            settings=_OF_TEXTS | _OF_ROWS | {"sheet"},
+            settings=_OF_SETS | _OF_TEXTS | _OF_ROWS | {"sheet"},
             unpacked_size="app_framework.database.parsing.workbook_archive:unpacked_size",
             magic_bytes=(b"PK\x03\x04", b"\xd0\xcf\x11\xe0"),
         ),
@@ -103,6 +106,7 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             magic_bytes=(b"PAR1",),
             source="parquet",
             source_files="Parquet files",
+            settings=_OF_SETS,
             is_columnar=True,
         ),
     }

@@ -34,7 +34,7 @@ class FileSettings:
     path: str = ""  # the path to the list of rows in a JSON document: ``data.items``
     sheet: str = ""  # the sheet of a spreadsheet; by default the only one with a table
     range: str = ""  # the cells of the table: ``B3:F200`` or ``B:F``; by default all
-    # Whether totals and subtotals are left out, or the labels of further totals; None to refuse files that have some.
+    # Whether totals and subtotals are left out, or the labels of further totals; None for only the labelled sums.
     skip_totals: bool | tuple[str, ...] | None = field(default=None, repr=False)
     skip_footers: bool | None = field(default=None, repr=False)  # the same for any number of rows below the table
     skip_repeated_headers: bool | None = field(default=None, repr=False)  # the same for rows that repeat the header
@@ -44,6 +44,8 @@ class FileSettings:
     # Whether texts in JSON and spreadsheets may be numbers and dates, and whether rarer notations are recognised.
     convert_texts: bool | None = field(default=None, repr=False)
     flatten: bool | None = field(default=None, repr=False)  # whether the values of nested objects become columns
+    negative_mark: str = field(default="", repr=False)  # the mark behind negative amounts, ``CR`` or ``DR``
+    allow_duplicate_files: bool | None = field(default=None, repr=False)  # whether files may have the same rows
 
     def __str__(self) -> str:
         # Database files store a hash of this text, so settings that came later appear only if they have a value.

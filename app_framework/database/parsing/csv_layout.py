@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import islice, pairwise, zip_longest
+from itertools import groupby, islice, pairwise, zip_longest
 from mmap import ACCESS_READ, mmap
 from pathlib import Path
 
@@ -288,7 +288,7 @@ def _start(
         return filled[0], filled[0] == named, ()
     top = filled[0]
     head = filled[: TITLE_ROWS_MAX + 1]
-    if named in head and settings.header is None:
+    if named is not None and (named in head or _follows_notes(rows, filled, named)) and settings.header is None:
         names = [column_name(cell) for cell in rows[named] if cell.strip()]
         if named == top or len(set(names)) == len(names):
             return named, True, ()
@@ -299,9 +299,13 @@ def _start(
     first = next(place for place in filled if width(rows[place]) >= usual)
     if first == top and filled[1:2] == [shared] and settings.header is None:
         first = filled[1]
+    if usual == 1 and (below_notes := _find_short_table(rows, filled)) is not None:
+        first = below_notes
+    elif 2 * filled.index(first) >= len(filled):
+        first = top  # there are more titles than rows
+    if first == top or not rows[top][0].strip():
+        return top, False, ()  # the first column may have no name
     are_single = all(sum(bool(cell.strip()) for cell in row) < 2 for row in rows[:first])
-    if first == top or 2 * filled.index(first) >= len(filled) or not rows[top][0].strip():
-        return top, False, ()  # there are more titles than rows, or the first column has no name
     if are_single and first in head and (settings.header is not None or not width(rows[first - 1])):
         return first, False, ()
     lacks_name = first == top + 1 and len(rows[first]) == len(rows[top]) + 1 > 2 and not has_texts_only(rows[first])
@@ -312,6 +316,24 @@ def _start(
     if comment := COMMENT.match(rows[top][0]):
         other = f'`comment: "{comment[0]}"`'
     return first, False, (reason, f"Set `skip-rows: {first}`, or {other}")
+
+
+def _follows_notes(rows: Sequence[Sequence[str]], filled: Sequence[int], header: int) -> bool:
+    """Return whether all rows above a header are narrower than its table, and begin with words, however many."""
+    names = rows[header]
+    above = [rows[place] for place in filled if place < header]
+    cells = width(names) * (len(filled) - len(above))
+    are_notes = all(width(row) < width(names) and kind_of(row[0]) in ("text", "") for row in above)
+    return are_notes and has_texts_only(names) and cells > 4
+
+
+def _find_short_table(rows: Sequence[Sequence[str]], filled: Sequence[int]) -> int | None:
+    """Return the header of a table that has fewer rows than there are lines with one value."""
+    runs = ([*places] for is_wide, places in groupby(filled, lambda place: width(rows[place]) > 1) if is_wide)
+    header, *below = max(runs, key=len, default=[0])
+    columns = zip(*(rows[place] for place in below), strict=False)
+    has_values = any({*map(kind_of, cells)} - {""} in ({"number"}, {"date"}) for cells in columns)
+    return header if len(below) > 1 and has_values and has_texts_only(rows[header]) else None
 
 
 def _find_header_rows(
@@ -481,6 +503,9 @@ class CsvReader:
     def __init__(self, lines: Iterable[str], layout: CsvLayout, *, strict: bool = True) -> None:
         self._layout = layout
         self._begins_row = True
+        self._is_in_quotes = False  # whether the line that is read continues a value
+        if strict and layout.quote:
+            lines = self._remove_padding(lines)
         self._rows = csv.reader(
             self._changed(lines) if layout.escape or layout.comment else lines,
             delimiter=layout.delimiter,
@@ -501,7 +526,26 @@ class CsvReader:
 
     def __next__(self) -> list[str]:
         self._begins_row = True
+        self._is_in_quotes = False
         return next(self._rows)
+
+    def _remove_padding(self, lines: Iterable[str]) -> Iterator[str]:
+        """Yield lines without the spaces and tabs behind quoted values, with which banks keep Excel off their texts."""
+        layout = self._layout
+        quote = re.escape(layout.quote)
+        delimiter = re.escape(layout.delimiter)
+        escape = re.escape(layout.escape)
+        spaces = " \t".replace(layout.delimiter, "")
+        padding = rf"[{spaces}]+(?=[{delimiter}\r\n]|\Z)"
+        start = f"(?<![^{delimiter}]){' *' if layout.spaced else ''}"
+        content = f"[^{quote}{escape}]++|{quote}{quote}" + (f"|{escape}." if escape else "")
+        # Each value is matched as a whole, so that nothing inside it looks like its end.
+        value = re.compile(rf"({start}{quote}(?:{content})*+(?:{quote}|\Z))(?:{padding})?", re.DOTALL)
+        may_have_padding = re.compile(quote + padding).search
+        for line in lines:
+            opened = layout.quote if self._is_in_quotes else ""
+            self._is_in_quotes = True
+            yield value.sub(r"\1", opened + line)[len(opened) :] if may_have_padding(line) else line
 
     def _changed(self, lines: Iterable[str]) -> Iterator[str]:
         escape = self._layout.escape

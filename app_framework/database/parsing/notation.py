@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cache
@@ -16,7 +16,9 @@ from app_framework.database.model.quoting import literal
 
 NULL_WORDS = frozenset({"NA", "N/A", "n/a", "#N/A", "NULL", "null", "None", "none", "-", "?"})
 """The words that mean a missing value among numbers and dates, unless the setting `null_words` is off."""
-ERROR_WORDS = frozenset({"NaN", "nan", "#REF!", "#VALUE!", "#DIV/0!", "#NAME?", "#NUM!", "#NULL!"})
+FORMULA_ERRORS = frozenset({"#REF!", "#VALUE!", "#DIV/0!", "#NAME?", "#NUM!", "#NULL!"})
+"""The results of broken formulas. They hide a value, so they are doubts until a setting lists them."""
+ERROR_WORDS = FORMULA_ERRORS | {"NaN", "nan"}
 """The results of calculations that failed. They mean a missing value only if the setting `null_words` is on."""
 
 
@@ -28,15 +30,20 @@ def missing_words(setting: bool | tuple[str, ...] | None) -> frozenset[str]:
 
 
 _UNIT = (
-    r"(?:[$\u00a2-\u00a5\u0e3f\u20a0-\u20bf]|(?:US|CA|AU|A|R|HK|NZ)\$|[Kk]r|SFr\.?|Fr\.|z\u0142|K\u010d|Ft|lei"
+    r"(?:[$\u00a2-\u00a5\u0e3f\u20a0-\u20bf]|(?:US|CA|AU|A|R|HK|NZ)\$|[Kk]r|Rs\.?|SFr\.?|Fr\.|z\u0142|K\u010d|Ft|lei"
     "|AED|ARS|AUD|BGN|BRL|CAD|CHF|CLP|CNY|COP|CZK|DKK|EGP|EUR|GBP|HKD|HUF|IDR|ILS|INR|ISK|JPY|KRW|MXN|MYR|NOK|NZD|PEN"
     "|PHP|PLN|RON|RSD|RUB|SAR|SEK|SGD|THB|TRY|TWD|UAH|USD|VND|ZAR)"
 )
 """Currencies as programs write them beside amounts."""
 
+_MARK = "[CD][Rr]"
+"""Credit and debit, as statements write them behind amounts."""
+_INDIAN = "[1-9][0-9]?(?:,[0-9]{2})+,[0-9]{3}"
+"""A whole number with the groups of South Asia, such as 1,25,000."""
+
 _AMOUNT = re.compile(
     rf"\(?[-+\u2212]?\s?(?:(?P<before>{_UNIT})\s{{0,20}})?\s?[-(\u2212]?(?P<number>[.,]?[0-9][0-9.,'\u2019\s]{{0,60}})(?:[eE][-+]?[0-9]{{1,3}})?"
-    rf"\s?-{{0,2}}\s?(?P<after>%|{_UNIT})?-?\)?"
+    rf"\s?-{{0,2}}\s?(?P<after>%|{_UNIT})?-?\)?(?:\s?(?P<mark>{_MARK}))?"
 )
 _DASH = re.compile(rf"{_UNIT}\s*-|-\s*{_UNIT}")
 """Zero in the accounting format of spreadsheets."""
@@ -68,7 +75,19 @@ def looks_like(text: str) -> str:
     """Return the kind of a text as `kind_of` does, but that of codes such as 007 and 1.2.3 is text."""
     kind = kind_of(text)
     found = _AMOUNT.fullmatch(text) if kind == "number" else None
-    return "text" if found and _CODE.search(found["number"]) else kind
+    is_code = found and _CODE.search(found["number"]) and not re.match(f"{_INDIAN}(?![0-9,])", found["number"])
+    return "text" if is_code else kind
+
+
+def find_marks(texts: Iterable[str]) -> set[str]:
+    """Return the marks for credit and debit behind amounts. Without any fraction, 5 DR may be a car with five doors.
+
+    >>> find_marks(["5.50 CR", "12"]), find_marks(["5 DR"])
+    ({'CR'}, set())
+    """
+    marked = [match for text in texts if (match := _AMOUNT.fullmatch(text)) and match["mark"]]
+    has_signs = any(re.search("[.,]", match["number"]) for match in marked)
+    return {match["mark"] for match in marked} if has_signs else set()
 
 
 Kind = Literal["boolean", "integer", "number", "date", "timestamp", "zoned", "time", "uuid"]
@@ -132,10 +151,9 @@ def numbers(decimal: str, thousands: str = "", *, strict: bool, lenient: bool = 
         lenient: whether ``1.0E10`` is a number nevertheless, as Java writes it.
     """
     point = re.escape(decimal)
-    group = re.escape(thousands)
     whole = "(?:0|[1-9][0-9]*)" if strict else "[0-9]+"
     if thousands:
-        whole = f"(?:{whole}|[1-9][0-9]{{0,2}}(?:{group}[0-9]{{3}})+)"
+        whole = f"(?:{whole}|{_write_groups(thousands)})"
     sign = "-?" if strict else "[+-]?"
     fraction = f"{point}[0-9]+" if strict else f"{point}[0-9]*"
     exponent = f"[eE][+-]{'' if strict else '?'}[0-9]{{1,3}}"
@@ -150,18 +168,27 @@ def numbers(decimal: str, thousands: str = "", *, strict: bool, lenient: bool = 
     return Notation("number", f"decimal sign {decimal}", pattern, read, decimal, thousands, "", f'decimal: "{decimal}"')
 
 
-def amounts(texts: Collection[str], decimal: str = "", thousands: str = "", *, lenient: bool = False) -> list[Notation]:
+def _write_groups(thousands: str) -> str:
+    """Return the pattern of whole numbers with signs between their digits."""
+    usual = f"[1-9][0-9]{{0,2}}(?:{re.escape(thousands)}[0-9]{{3}})+"
+    return f"{usual}|{_INDIAN}" if thousands == "," else usual
+
+
+def amounts(
+    texts: Collection[str], decimal: str = "", thousands: str = "", *, lenient: bool = False, negative_mark: str = ""
+) -> list[Notation]:
     """Return the notations of numbers that people and spreadsheets write for readers.
 
-    Such numbers have a currency or a percent sign, spaces between thousands, or brackets or a minus sign at the end for
-    negative ones. All numbers of a column have the same unit, and some are not negative. If all have a plus sign, they
-    may be phone numbers.
+    Such numbers have a currency or a percent sign, spaces between thousands, or brackets, a minus sign or a mark such
+    as CR at the end for negative ones. All numbers of a column have the same unit, and some are not negative. If all
+    have a plus sign, they may be phone numbers.
 
     Args:
         texts: some texts of the column. Those that are not amounts are ignored.
         decimal: the configured decimal sign.
         thousands: the configured sign between thousands.
         lenient: whether a currency may be missing or far from its number, and a dash may stand for zero or no cents.
+        negative_mark: the configured mark of negative amounts, CR or DR.
     """
     found = [match for text in texts if (match := _AMOUNT.fullmatch(text))]
     units = Counter(match["before"] or match["after"] or "" for match in found)
@@ -172,13 +199,33 @@ def amounts(texts: Collection[str], decimal: str = "", thousands: str = "", *, l
         all(match[0][0] == "(" or match[0][-1] == "-" for match in found) or all(m[0][0] == "+" for m in found)
     ):
         return []
+    marks = _MARK
+    if not negative_mark:
+        # Beside amounts without a mark, the only one means the opposite. Banks and ledgers use the two the other way
+        # round, and Cr may be ten million.
+        seen = find_marks(texts)
+        is_clear = seen in ({"CR"}, {"DR"}) and not all(match["mark"] for match in found)
+        marks = negative_mark = seen.pop() if is_clear else ""
     groups = thousands or next((sign for match in found for sign in match["number"].strip() if sign in _GROUPS), "")
     pairs = [(".", groups or ","), (",", groups or ".")]
-    return [
+    notations = [
         _build_amount_notation(unit, *pair, lenient=lenient and unit not in ("", "%"))
         for pair in pairs
         if decimal in ("", pair[0]) and pair[0] != pair[1]
     ]
+    return [_add_marks(notation, marks, negative_mark) for notation in notations] if marks else notations
+
+
+def _add_marks(notation: Notation, marks: str, negative: str) -> Notation:
+    """Return a notation whose amounts may end with a mark, which gives the `negative` ones the other sign."""
+
+    def read(text: str) -> str:
+        number = notation.read(text)
+        opposite = f"regexp_replace('-' || {number}, '^--', '')"
+        return f"(CASE WHEN ends_with(upper({text}), {literal(negative)}) THEN {opposite} ELSE {number} END)"
+
+    pattern = f"{notation.pattern}(?:{_SPACE}{marks})?"
+    return replace(notation, name=f"{notation.name}, negative with {negative}", pattern=pattern, read=read)
 
 
 def _divide_by_hundred(number: str) -> str:
@@ -191,9 +238,8 @@ def _divide_by_hundred(number: str) -> str:
 
 def _build_amount_notation(unit: str, decimal: str, thousands: str, *, lenient: bool) -> Notation:
     point = re.escape(decimal)
-    group = re.escape(thousands)
     name = re.escape(unit)
-    number = f"(?:(?:0|[1-9][0-9]*|[1-9][0-9]{{0,2}}(?:{group}[0-9]{{3}})+)(?:{point}[0-9]+)?|{point}[0-9]+)"
+    number = f"(?:(?:0|[1-9][0-9]*|{_write_groups(thousands)})(?:{point}[0-9]+)?|{point}[0-9]+)"
     before, after = (f"{name}{_SPACE}", f"{_SPACE}{name}") if unit else ("", "")
     if lenient:
         spaces = f"{_SPACE[:-1]}*"
@@ -280,6 +326,14 @@ _DIGITS = {
     "%%": "%",
 }  # fmt: skip
 
+
+def _read_zoned(text: str) -> str:
+    """Return the SQL of a time with an offset. The engine needs seconds, and no space before the offset."""
+    usual = f"regexp_replace({text}, '([ T][0-9]+:[0-9]+) ?([-+ZU])', '\\1:00\\2')"
+    joined = f"regexp_replace({usual}, ' ([-+Z])', '\\1')"
+    return f"coalesce(TRY_CAST({text} AS TIMESTAMPTZ), TRY_CAST({joined} AS TIMESTAMPTZ))"
+
+
 BOOLEAN = Notation("boolean", "", "(?i:true|false)", _build_cast("BOOLEAN"))
 DECLARED_BOOLEAN = Notation(
     "boolean",
@@ -298,7 +352,7 @@ ISO_DATE = Notation("date", "", "[0-9]{4}-[0-9]{2}-[0-9]{2}", _build_cast("DATE"
 ISO_TIMESTAMP = Notation(
     "timestamp", "", _MOMENT, _build_cast("TIMESTAMP"), example="2024-12-31 23:59:59", day=ISO_DATE.day
 )
-ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _build_cast("TIMESTAMPTZ"), day="zoned")
+ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _read_zoned, day="zoned")
 TIME = Notation("time", "", _TIME, _build_cast("TIME"))
 UUID = Notation("uuid", "", "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", _build_cast("UUID"))
 
@@ -324,11 +378,7 @@ CLEAR_SHORT_DATES = (
 
 _ANY_TIME = "[ T][0-9]{1,2}:[0-9]{2}(?::[0-9]{2}(?:[.][0-9]{1,9})?)?"
 _NAMED_DAYS = ("%b %d, %Y", "%b %d %Y", "%B %d, %Y", "%B %d %Y", "%d %B %Y", "%d/%b/%Y")
-LENIENT_ZONED = replace(
-    ISO_ZONED,
-    pattern=ISO_DATE.pattern + _ANY_TIME + _ZONE,
-    read=lambda text: f"TRY_CAST(regexp_replace({text}, '([ T][0-9]+:[0-9]+) ?([-+ZU])', '\\1:00\\2') AS TIMESTAMPTZ)",
-)
+LENIENT_ZONED = replace(ISO_ZONED, pattern=ISO_DATE.pattern + _ANY_TIME + _ZONE)
 LENIENT_DATES = (
     replace(ISO_DATE, pattern="[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}"),
     replace(ISO_TIMESTAMP, pattern=f"{ISO_DATE.pattern}(?:{_ANY_TIME})?"),

@@ -308,7 +308,8 @@ def _fill_merged_cells(
         for column, bottom in spans.get(number, ()):
             labels[column] = bottom, row[column - first]
             if _kind(row[column - first]) == "number" and number < rows.stop and bottom >= rows.start:
-                reason = f"rows {number + 1} to {bottom + 1} share the number {row[column - first]:g} in merged cells"
+                shared = _text(row[column - first], timed=False)
+                reason = f"rows {number + 1} to {bottom + 1} share the number {shared} in merged cells"
                 advice = "Unmerge the cells, because the number may belong to each row or to all together"
                 raise FileRefusedError(reason, file=file, advice=advice)
         yield row
@@ -320,7 +321,7 @@ def _kind(cell: Cell) -> str:
         return ""
     if isinstance(cell, bool):
         return "boolean"
-    if isinstance(cell, int | float):
+    if isinstance(cell, int | float | timedelta):
         return "number"
     return "" if cell in NULL_WORDS | ERROR_WORDS else "text"
 
@@ -339,6 +340,5 @@ def _text(cell: Cell, *, timed: bool) -> str:
     if isinstance(cell, time):
         return cell.isoformat()
     if isinstance(cell, timedelta):
-        seconds = int(cell.total_seconds())
-        return f"{seconds // 3600}:{seconds // 60 % 60:02}:{seconds % 60:02}"
+        return _text(cell.total_seconds(), timed=timed)  # as durations of data frames
     return str(cell)

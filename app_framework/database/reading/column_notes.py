@@ -116,6 +116,10 @@ def note_on_texts(
         return replace(note, advises_setting=True, source_settings={"convert_texts": True})
     if not kind or len(others) >= len(values):
         return ColumnNote()
+    if kind == "number" and not others and not settings.negative_mark and (marks := n.find_marks(values)):
+        text = f"text because the sign of amounts with {' and '.join(sorted(marks))} is unclear"
+        advice = "Set `negative-mark: DR` as in a bank statement, or `negative-mark: CR` as in a ledger"
+        return ColumnNote(text, f"{advice}, or {keeping}", tuple(values[:2]), advises_setting=True)
     are_codes = kind == "number" and _are_codes(values, others)
     if not others:
         if kind == "date" and (conflict := _find_conflict(values)):
@@ -181,7 +185,7 @@ def _are_codes(values: Collection[str], others: Collection[str]) -> bool:
     """Return whether numbers are postal codes, numbers of invoices, telephone numbers and so on."""
     if all(text.startswith("+") for text in values) or all(text[0] == "(" and text[-1] != ")" for text in values):
         return True
-    if not all(re.fullmatch("[0-9 ]+", text) for text in values):
+    if not all(re.fullmatch("[0-9 ]+(?:[CD][Rr])?", text) for text in values):
         return False
     return any(map(_CODE.fullmatch, others)) or (not others and len({*map(len, values)}) == 1)
 

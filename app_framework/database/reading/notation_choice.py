@@ -55,7 +55,7 @@ class NotationChoice:
             if self._has_comma:
                 return []
             decimal = "."
-        return n.amounts(texts, decimal, thousands, lenient=self.is_lenient)
+        return n.amounts(texts, decimal, thousands, lenient=self.is_lenient, negative_mark=self.settings.negative_mark)
 
     def narrowed(self, possible: Iterable[Notation]) -> list[Notation]:
         """Return the first of the notations that give the same dates, and only the configured one if it is possible."""
