@@ -147,7 +147,7 @@ def test_the_options_of_af_open_change_only_the_table_that_needs_them(
     af: Af, folder: Path, opened: Callable[..., str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only one month has a total, and the other table has no footer."""
-    (folder / "sales-may.csv").write_text(TEXT + "Total,,32\n")
+    (folder / "sales-may.csv").write_text(TEXT + "All,,32\n")
     (folder / "sales-june.csv").write_text(TEXT.replace("tea", "mug"))
     (folder / "cities.csv").write_text("city,land,people\nGraz,AT,3\nWien,AT,20\nLinz,AT,2\nmade by the office,,\n")
     with monkeypatch.context() as patched:

@@ -36,7 +36,7 @@ def test_without_a_section_there_is_an_empty_database() -> None:
 def test_files_are_relative_to_the_yaml_that_names_them(tmp_path: Path) -> None:
     """One file, a list and a pattern; a key of one column may be a text."""
     for name in ("a", "b/1", "b/2"):
-        write(tmp_path / f"data/{name}.csv", "id,x\n1,2\n")
+        write(tmp_path / f"data/{name}.csv", f"id,x\n1,{name}\n")
     write(
         tmp_path / "application.yml",
         """

@@ -75,7 +75,10 @@ FORMATS: Mapping[FileFormat, FormatTraits] = MappingProxyType(
             media_types=("text/csv", "application/csv"),
             source="csv",
             source_files="CSV files",
-            settings=_OF_SETS | _OF_TEXTS | _OF_ROWS | {"encoding", "delimiter", "quote", "escape", "comment", "fill_short_rows"},
+            settings=_OF_SETS
+            | _OF_TEXTS
+            | _OF_ROWS
+            | {"encoding", "delimiter", "quote", "escape", "comment", "fill_short_rows"},
             is_text=True,
         ),
         "xlsx": FormatTraits(

@@ -7,13 +7,13 @@ from __future__ import annotations
 import logging
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ExpressionError
-from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
+from app_framework.database.expressions.parser import Expression, ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import format_of_files
 from app_framework.database.files.source_file import SourceFile
@@ -31,12 +31,13 @@ from app_framework.database.model.renamed_columns import (
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
 from app_framework.database.reading.column_naming import ColumnNaming
+from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
 from app_framework.database.reading.parquet_query import parquet_query
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
-    from app_framework.database.reading.file_table import FileReader
+    from app_framework.database.reading.file_table import FileReader, FileTable
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 
@@ -58,11 +59,32 @@ def read_files(
             with closing(engine.cursor()) as cursor:
                 yield cursor, parquet_query(cursor, local, types, naming).sql
             return
-        settings = source.settings.over(table.settings)
-        with open_reader().table(local, format_of_files(source.format), settings, types, naming=naming) as rows:
+        with parse_files(open_reader(), table, types, local) as rows:
             if misfits := rows.misfits(1):
                 raise FileRefusedError(str(misfits[0]))
             yield rows.cursor, rows.query
+
+
+def parse_files(
+    reader: FileReader,
+    table: Table,
+    types: Mapping[str, DataType],
+    files: Sequence[SourceFile],
+    progress: LoadProgress = NO_PROGRESS,
+) -> AbstractContextManager[FileTable]:
+    """Read the local files of a table that have another format than Parquet."""
+    source = table.source
+    assert source is not None
+    return reader.table(
+        files,
+        format_of_files(source.format),
+        source.settings.over(table.settings),
+        types,
+        # The cube of opened files follows the types, so it would lack such a column instead of refusing it.
+        keeps_ambiguous=table._load_listener is None,
+        progress=progress,
+        naming=ColumnNaming.of(table),
+    )
 
 
 @contextmanager
@@ -100,6 +122,17 @@ def write_condition(cursor: Cursor, table: str, where: str, select: str, renamed
     Raises:
         ExpressionError: it is invalid.
     """
+    return _read_condition(cursor, table, where, select, renamed).sql
+
+
+def list_condition_columns(cursor: Cursor, table: Table, select: str) -> list[str]:
+    """Return the columns of a query that the `where` of a table's source reads."""
+    if table.source is None or not table.source.where:
+        return []
+    return [*map(str, _read_condition(cursor, table.name, table.source.where, select, table.renamed_columns).names)]
+
+
+def _read_condition(cursor: Cursor, table: str, where: str, select: str, renamed: RenamedColumns | None) -> Expression:
     columns = {column.name: column for column in cursor.describe(select)}
     folded = {name.casefold(): column for name, column in columns.items()}
     renamed = renamed or {}
@@ -116,7 +149,7 @@ def write_condition(cursor: Cursor, table: str, where: str, select: str, renamed
         own = columns[parts[0]]
         return Name(own.name, (own.name,), own.type)
 
-    return ExpressionParser(cursor.parse, cursor.render).read(where, column).sql
+    return ExpressionParser(cursor.parse, cursor.render).read(where, column)
 
 
 def push_down_condition(

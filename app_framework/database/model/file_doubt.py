@@ -5,9 +5,10 @@ A doubt about rows stops the load. One about a column stays with its table, and 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, get_args
 
 from app_framework.database.files.errors import FileRefusedError, setting
 
@@ -24,6 +25,10 @@ DoubtKind = Literal[
     "notation",
     "rounded",
 ]
+ColumnUse = Literal["level", "measure", "arithmetic"]
+"""The uses of a column, each of which asks more of it than the one before. Arithmetic adds or compares values."""
+
+_QUOTED = re.compile("`(.*)`")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,22 +56,32 @@ class FileDoubt:
     kind: DoubtKind
     reason: str  # the facts, without the place
     choices: tuple[DoubtChoice, ...] = ()
-    correction: str = ""  # the change of the files that decides it, as a sentence without its full stop
+    advice: str = ""  # what else decides it, such as a change of the files, as a sentence without its full stop
     file: str = field(default="", kw_only=True)  # the files or the sheet, as messages name them
     line: int = field(default=0, kw_only=True)  # from 1; 0 if it is not about one line
     column: str = field(default="", kw_only=True)  # empty if it is about rows
-    stops_levels: bool = field(default=True, kw_only=True)  # otherwise, only measures must not read the column
+    stops: ColumnUse = field(default="level", kw_only=True)  # the first use of the column that it stops
 
     def __str__(self) -> str:
         return str(self.to_error())
+
+    @property
+    def facts(self) -> tuple[str, ...]:
+        """Its place and the cells that it quotes, which identify it whatever its wording is."""
+        return self.file, str(self.line), *_QUOTED.findall(self.reason)
+
+    def forbids(self, use: ColumnUse) -> bool:
+        """Return whether it stops a use of its column."""
+        uses = get_args(ColumnUse)
+        return uses.index(use) >= uses.index(self.stops)
 
     def to_error(self) -> FileRefusedError:
         """Return the refusal of the files."""
         choices = ", or ".join(map(str, self.choices))
         if not choices:
-            advice = self.correction
-        elif self.correction:
-            advice = f"{self.correction}, or set {choices}"
+            advice = self.advice
+        elif self.advice:
+            advice = f"{self.advice}, or set {choices}"
         else:
             advice = f"Set {choices}"
         return FileRefusedError(self.reason, file=self.file, line=self.line, column=self.column, advice=advice)

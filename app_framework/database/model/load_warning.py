@@ -1,4 +1,4 @@
-"""The doubts about the rows and values of files that a load has read all the same."""
+"""The remarks on the rows and values of files that a load has read."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from app_framework.database.model.file_doubt import FileDoubt
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 
-LoadWarningKind = Literal["doubtful-row", "doubtful-notation", "text-column", "float-column", "rounded", "lake-files"]
+LoadWarningKind = Literal["doubtful-row", "skipped", "text-column", "float-column", "lake-files"]
 
 
 @dataclass(frozen=True, slots=True)
 class LoadWarning:
-    """A doubt about some files."""
+    """A remark on some files."""
 
     kind: LoadWarningKind
     text: str  # with its advice
@@ -26,10 +26,10 @@ class LoadWarning:
 
 
 LoadListener = Callable[[str, Sequence[LoadWarning]], None]
-"""Receives the name of a table and all doubts about its latest load."""
+"""Receives the name of a table and all warnings about its latest load."""
 
 
 def log_load_warnings(table: str, warnings: Iterable[LoadWarning]) -> None:
-    """Log the doubts about the files of a table."""
+    """Log the warnings about the files of a table."""
     for warning in warnings:
         _logger.warning("table %s: %s", table, warning.text)

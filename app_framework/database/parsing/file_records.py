@@ -61,6 +61,19 @@ class FileRecords:
             return self.sample
         return _drop_last_rows(islice(self._records(), self._layout.first_row, None), self._layout.last_rows)
 
+    def find_end(self) -> int:
+        """Return the first line that the layout leaves out below the table; 0 if there is none."""
+        if self._layout.end or not self._layout.last_rows:
+            return self._layout.end
+        return max((record.line for record in self.all()), default=0) + 1
+
+    def read_text(self) -> str:
+        """Return the text below the header, with a line end before it."""
+        with self._path.open(encoding=self._form.encoding, errors="replace", newline="") as text:
+            for _ in islice(text, self.above[-1].line if self.above else 0):
+                pass
+            return f"\n{text.read()}\n"
+
     def may_repeat_header(self) -> bool:
         """Return whether the line of the header is in the file twice."""
         if not any(self._layout.names) or self._layout.first_row == self._layout.titles:

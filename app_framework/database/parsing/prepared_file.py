@@ -17,11 +17,14 @@ from app_framework.database.files.formats import FORMATS, FileFormat, check_form
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.file_doubt import FileDoubt
+from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.version_columns import HIDDEN
 from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.csv_layout import CsvLayout, column_name, csv_layout, csv_signs
 from app_framework.database.parsing.csv_rows import csv_rows
+from app_framework.database.parsing.file_records import FileRecords
 from app_framework.database.parsing.flattening import Flattener, flatten_objects
 from app_framework.database.parsing.json_lines import json_lines
 from app_framework.database.parsing.plain_copy import copy_range, copy_rows
@@ -51,7 +54,11 @@ class PreparedFile:
     # The kinds of values of each column, if the format has types.
     kinds: Mapping[str, frozenset[str]] = field(default_factory=dict)
     types: Mapping[str, str] = field(default_factory=dict)  # the types that all values of a column are known to have
-    warnings: Sequence[FileRefusedError] = ()  # the doubts about its rows
+    doubts: Sequence[FileDoubt] = ()  # about its rows
+    warnings: Sequence[LoadWarning] = ()
+    has_totals: bool = False  # whether totals are left out
+    # By column, the name and the text of each cell of a sheet that has an error such as #REF!.
+    errors: Mapping[str, Sequence[tuple[str, str]]] = field(default_factory=dict)
 
     @property
     def repeated(self) -> dict[str, str]:
@@ -66,6 +73,7 @@ class PreparedFile:
             text=replace(self.text, names=tuple(names.get(name, name) for name in self.text.names)),
             kinds={names.get(name, name): kinds for name, kinds in self.kinds.items()},
             types={names.get(name, name): kind for name, kind in self.types.items()},
+            errors={names.get(name, name): cells for name, cells in self.errors.items()},
         )
 
     def line_of(self, row: int) -> int:
@@ -84,6 +92,8 @@ class FileReading:
     declared: Mapping[str, DataType] = field(default_factory=dict)  # the types of columns that the files may have
     header: bool = False  # whether the first row must contain the column names
     bad: TakeBadRow | None = None  # receives the rows that do not fit. Without it, the file is refused.
+    is_write: bool = False  # whether a sender expects every row to be stored, and reads no log
+    keeps_ambiguous: bool = False  # whether an ambiguous column is text with a doubt. Otherwise, the file is refused.
 
 
 def prepare(
@@ -109,7 +119,7 @@ def prepare(
         return _lines(source, written, reading, cursor) or _convert_objects(source, written, reading, folder)
     source, form, settings, sheet = as_csv(source, written, reading.settings, folder)
     layout = csv_layout(source.path, form, settings, file=source.name, header=reading.header, known=reading.declared)
-    checked = check_table(source.path, form, layout, settings, source.name, sheet)
+    checked = check_table(source.path, form, layout, settings, source.name, sheet, cursor, is_write=reading.is_write)
     layout = checked.layout
     names, unnamed = _columns(layout.names)
     text = TextFile(
@@ -122,11 +132,24 @@ def prepare(
         has_header=layout.first_row == 1,
         folder=source.folder,
     )
-    prepared = PreparedFile(source, text, form, layout, unnamed, warnings=checked.warnings)
+    prepared = PreparedFile(
+        source,
+        text,
+        form,
+        layout,
+        unnamed,
+        doubts=checked.doubts,
+        warnings=checked.warnings,
+        has_totals=checked.has_totals,
+    )
     if sheet is not None:
         sheet.check(layout, source.name)
         kinds = {name: sheet.kinds(place, layout.first_row) for place, name in enumerate(names[: len(sheet.last)])}
-        return replace(rewritten(prepared, folder, reading.bad), form=None, kinds=kinds)
+        errors: dict[str, list[tuple[str, str]]] = {}
+        if sheet.errors:
+            for place, cell, error in sheet.list_errors(layout, FileRecords(source.path, form, layout).find_end()):
+                errors.setdefault(names[place], []).append((cell, error))
+        return replace(rewritten(prepared, folder, reading.bad), form=None, kinds=kinds, errors=errors)
     if form.encoding.startswith(UTF_8) and form.line_end and layout.is_plain:
         return prepared
     folder.mkdir(exist_ok=True)

@@ -18,7 +18,8 @@ from xml.etree.ElementTree import ParseError
 
 from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
-from app_framework.database.parsing.cell_range import CellRange
+from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
+from app_framework.database.parsing.cell_range import CellRange, column_letters
 from app_framework.database.parsing.notation import ERROR_WORDS, NULL_WORDS, kind_of
 from app_framework.database.parsing.pasted_rows import has_pasted_rows
 from app_framework.database.parsing.workbook_archive import Area, check_archive, is_archive, packed_again, sheet_details
@@ -47,6 +48,8 @@ class Sheet:
     lines: Sequence[int]  # the line of the file on which each row begins, from 1
     formulas: frozenset[int]  # the lines with a formula that adds up cells of its own column
     totals: frozenset[int]  # the lines that the workbook declares as total rows
+    left: int  # the column of the sheet, from 0, that is the first one of the file
+    errors: Mapping[tuple[int, int], str]  # results such as #REF!, which are empty in the file, by its line and column
 
     def row_at(self, line: int) -> int:
         """Return the row of the sheet, from 0, that begins on a line of the file."""
@@ -56,6 +59,14 @@ class Sheet:
         """Return the kinds of values in a column, beginning with a row."""
         found = frozenset(kind for kind, row in self.last[column].items() if row >= first_row)
         return found - {"time of day", "comma", "fraction" if "comma" in self.last[column] else ""}
+
+    def list_errors(self, layout: CsvLayout, end: int) -> Iterator[tuple[int, str, str]]:
+        """Yield the column, the name and the error of each cell of the table that has one, above the line `end`."""
+        for (line, column), error in sorted(self.errors.items()):
+            row = self.row_at(line)
+            is_row = row - self.top >= layout.first_row and line not in layout.left_out and not 0 < end <= line
+            if is_row and column < len(layout.names):
+                yield column, f"{column_letters(self.left + column)}{row + 1}", error
 
     def check(self, layout: CsvLayout, file: str) -> None:
         """Refuse a table with merged cells of several columns."""
@@ -119,7 +130,15 @@ def write_sheet(
         return frozenset(lines[number - rows.start] for number in numbers if 0 <= number - rows.start < len(lines))
 
     below = {row: filled - before + 1 for row, before in merged.items()}
-    return Sheet(last, below, rows.start, lines, lines_of(details.sums), lines_of(details.totals))
+    errors = {
+        (line, column - columns.start): error
+        for (row, column), error in details.errors.items()
+        for line in lines_of([row])
+        if column in columns
+    }
+    return Sheet(
+        last, below, rows.start, lines, lines_of(details.sums), lines_of(details.totals), columns.start, errors
+    )
 
 
 def _add_kinds(last: Sequence[dict[str, int]], row: Sequence[Cell], number: int, decimal: str | None) -> None:
@@ -182,7 +201,7 @@ def list_all_sheets(path: Path, copy: Path, file: str) -> list[str]:
     """Return the sheets that `sheet: "*"` reads: those that have a table.
 
     Raises:
-        FileRefusedError: another sheet has more rows of the table, as lines of CSV in one column.
+        FileRefusedError: another sheet has numbers, or more rows of the table as lines of CSV in one column.
     """
     with _opened(path, copy, file) as book:
         if len(names := _names(book)) == 1:
@@ -196,7 +215,18 @@ def list_all_sheets(path: Path, copy: Path, file: str) -> list[str]:
                 reason = f"sheet {name!r} has its whole table in one column"
                 others = setting("sheet", SHEET_SEPARATOR.join(tables))
                 raise FileRefusedError(reason, file=file, advice=f"Split it with Text to Columns, or set {others}")
+            if sheet.start is not None and (number := _find_number(sheet)):
+                choice = DoubtChoice("leave it out", {"sheet": SHEET_SEPARATOR.join(tables)})
+                reason = f"sheet {name!r} has numbers, such as {number}, but no table, so it would be left out"
+                advice = "Give it the header of the other sheets"
+                raise FileDoubt("skipped-sheet", reason, (choice,), advice, file=file).to_error()
         return [*tables]
+
+
+def _find_number(sheet: CalamineSheet) -> str:
+    """Return a number in a sheet, even if it is stored as text; an empty text if there is none."""
+    texts = (_text(cell, timed=False) for row in sheet.iter_rows() for cell in row if cell != "")
+    return next((text for text in texts if kind_of(text) == "number"), "")
 
 
 def list_other_sheets(path: Path, copy: Path, file: str) -> dict[str, bool]:

@@ -12,14 +12,18 @@ from typing import TYPE_CHECKING
 from app_framework.database.files.encoding import TextForm
 from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.model.file_doubt import DoubtChoice, DoubtKind, FileDoubt
+from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.parsing.cell_range import CellRange, column_letters
 from app_framework.database.parsing.csv_layout import CsvLayout, width
 from app_framework.database.parsing.file_records import FileRecords, filled_rows
 from app_framework.database.parsing.notation import kind_of
 from app_framework.database.parsing.table_edges import TAIL_ROWS, TableEdges, cells_beside, table_above
-from app_framework.database.parsing.total_rows import CsvRecord, FoundTotals, TotalFinder
+from app_framework.database.parsing.total_labels import TOTAL_CELL, label_of
+from app_framework.database.parsing.total_rows import HAS_SUM, CsvRecord, FoundTotals, TotalFinder
 
 if TYPE_CHECKING:
+    from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.parsing.spreadsheet import Sheet
 
 SEARCHED_BYTES_MAX = 16 << 20
@@ -27,7 +31,8 @@ SEARCHED_BYTES_MAX = 16 << 20
 LAST_ROWS_MAX = 10_000
 """The most rows that `skip-last-rows` leaves out."""
 SHOWN_CHARS_MAX = 100
-WARNINGS_MAX = 3
+DOUBTS_MAX = 100
+"""The most rows of a file that get a doubt each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,11 +40,21 @@ class CheckedTable:
     """The result of the check."""
 
     layout: CsvLayout  # with the rows that the settings leave out
-    warnings: Sequence[FileRefusedError]  # the doubts about rows that stay
+    doubts: Sequence[FileDoubt]  # about rows
+    warnings: Sequence[LoadWarning]  # about the totals that are left out without a setting
+    has_totals: bool  # whether totals are left out
 
 
 def check_table(
-    path: Path, form: TextForm, layout: CsvLayout, settings: FileSettings, file: str, sheet: Sheet | None = None
+    path: Path,
+    form: TextForm,
+    layout: CsvLayout,
+    settings: FileSettings,
+    file: str,
+    sheet: Sheet | None = None,
+    cursor: Cursor | None = None,
+    *,
+    is_write: bool = False,
 ) -> CheckedTable:
     """Check the rows of a file.
 
@@ -50,27 +65,36 @@ def check_table(
         settings: the user's settings for it.
         file: the name for messages.
         sheet: the sheet from which the file was written.
+        cursor: searches the middle of a large file for totals. Without it, only the ends are searched.
+        is_write: whether a row is only left out if a setting says so.
 
     Raises:
         FileRefusedError: the file has totals, notes or several tables, and no setting says what becomes of them.
     """
-    return _Check(FileRecords(path, form, layout), layout, settings, file, sheet).run()
+    return _Check(FileRecords(path, form, layout), layout, settings, file, sheet, cursor).run(is_write=is_write)
 
 
 class _Check:
     def __init__(
-        self, records: FileRecords, layout: CsvLayout, settings: FileSettings, file: str, sheet: Sheet | None
+        self,
+        records: FileRecords,
+        layout: CsvLayout,
+        settings: FileSettings,
+        file: str,
+        sheet: Sheet | None,
+        cursor: Cursor | None,
     ) -> None:
         self._records = records
         self._layout = layout
         self._settings = settings
         self._file = file
         self._sheet = sheet
-        self._warnings: list[FileRefusedError] = []
+        self._cursor = cursor
+        self._doubts: list[FileDoubt] = []
         self._left_out: set[int] = set()
         self._checks_footer = settings.skip_footers or (settings.skip_footers, settings.skip_last_rows) == (None, None)
 
-    def run(self) -> CheckedTable:
+    def run(self, *, is_write: bool) -> CheckedTable:
         self._check_above()
         edges = self._edges()
         footer = edges.footer if self._checks_footer else 0
@@ -80,6 +104,11 @@ class _Check:
         self._check_headers(edges.headers)
         totals = self._totals(footer)
         inner, last = self._split(totals.certain, footer)
+        warnings = []
+        if not is_write and self._needs_no_setting(totals, last, footer):
+            self._left_out.update(totals.labelled)
+            warnings.append(self._describe_left_out(totals.certain))
+            inner = last = ()
         if inner and self._settings.skip_totals is None:
             reason = f"`{_shown(inner[0])}` is a total of other rows"
             if len(totals.certain) > 1:
@@ -92,10 +121,28 @@ class _Check:
             footer = last[0].line
         if footer and not self._settings.skip_footers:
             raise self._footer(footer)
-        if self._settings.skip_totals is not False:
-            self._warn(totals.doubtful)
+        has_totals = bool(totals.certain or isinstance(self._settings.skip_totals, tuple))
+        self._doubt_totals(totals.doubtful)
         layout = replace(self._layout, left_out=frozenset(self._left_out), end=footer)
-        return CheckedTable(layout, self._warnings)
+        return CheckedTable(layout, self._doubts, warnings, has_totals)
+
+    def _needs_no_setting(self, totals: FoundTotals, last: Sequence[CsvRecord], footer: int) -> bool:
+        """Return whether all totals are labelled sums, no notes follow them, and no setting says what to do."""
+        lines = {total.line for total in totals.certain}
+        if not lines or lines != totals.labelled or self._settings.skip_totals is not None:
+            return False
+        if not last:
+            return True
+        below = (row for row in self._rows(self._records.all(), footer) if row.line > last[0].line)
+        return self._settings.skip_last_rows != 0 and all(row.line in lines for row in below)
+
+    def _describe_left_out(self, totals: Sequence[CsvRecord]) -> LoadWarning:
+        reason = f"`{_shown(totals[0])}` is a total of other rows, and is left out"
+        if len(totals) > 1:
+            reason += f", like {len(totals) - 1:,} more"
+        advice = "Set `skip-totals: true` to confirm this, or `skip-totals: false` to keep such rows"
+        text = str(self._problem(totals[0].line, reason, advice))
+        return LoadWarning("skipped", text, (self._file, _shown(totals[0]), str(len(totals))))
 
     def _rows(self, rows: Iterable[CsvRecord], footer: int) -> Iterator[CsvRecord]:
         """Yield the rows of the table."""
@@ -115,12 +162,14 @@ class _Check:
         below = sum(
             1 for record in (*above, *self._records.all()) if record.line > rows[-1].line and width(record.cells)
         )
-        upper = f"`skip-rows: {above.index(rows[0])}` and {_suggest_skipping(below + layout.last_rows)}"
-        advice = f"Set {upper} for this table, or `skip-rows: {layout.titles}` for the one below it"
-        problem = self._problem(rows[0].line, f"`{_shown(rows[0])}` may begin another table", advice)
+        choices = (
+            DoubtChoice("read this table", {"skip-rows": above.index(rows[0]), **_skip(below + layout.last_rows)}),
+            DoubtChoice("read the one below it", {"skip-rows": layout.titles}),
+        )
+        doubt = self._doubt("upper-table", rows[0], "may begin another table", choices)
         if width(rows[0].cells) > 2:
-            raise problem
-        self._warnings.append(problem)  # pairs of names and values often describe the table below them
+            raise doubt.to_error()
+        self._doubts.append(doubt)  # pairs of names and values often describe the table below them, so it can be loaded
 
     def _edges(self) -> TableEdges:
         records = self._records
@@ -190,7 +239,7 @@ class _Check:
         formulas = sheet.formulas if sheet is not None else frozenset()
         totals = finder.find(sample, formulas if records.is_whole else ())
         if not records.is_whole:
-            has_label = records.size <= SEARCHED_BYTES_MAX and finder.has_label()
+            has_label = records.size <= SEARCHED_BYTES_MAX and (finder.has_label() or self._has_total_cell())
             if totals.certain or formulas or has_label or finder.has_large_end():
                 totals = finder.find(self._rows(records.all(), footer), formulas)
             else:
@@ -200,7 +249,13 @@ class _Check:
         declared = {row.line: row for row in self._rows(records.all(), footer) if row.line in sheet.totals}
         certain = declared | {total.line: total for total in totals.certain}
         doubtful = [doubt for doubt in totals.doubtful if doubt[0].line not in certain]
-        return FoundTotals(sorted(certain.values()), doubtful)
+        return FoundTotals(sorted(certain.values()), doubtful, totals.labelled)
+
+    def _has_total_cell(self) -> bool:
+        """Return whether any cell says only "total". The engine finds it much faster than Python reads the rows."""
+        if self._cursor is None:
+            return False
+        return bool(self._cursor.rows("SELECT regexp_matches(?, ?)", [self._records.read_text(), TOTAL_CELL])[0][0])
 
     def _split(self, totals: Sequence[CsvRecord], footer: int) -> tuple[Sequence[CsvRecord], Sequence[CsvRecord]]:
         """Return the totals between the rows of the table, and those that have only notes below them."""
@@ -226,26 +281,35 @@ class _Check:
         advice = f"Set {_suggest_skipping(self._count_from(line))}, or {keeping}"
         return self._problem(line, f"`{_shown(record)}` may be a row of the table, or a footer", advice)
 
-    def _warn(self, doubtful: Sequence[tuple[CsvRecord, str]]) -> None:
-        for record, reason in doubtful[:WARNINGS_MAX]:
-            count = self._count_from(record.line)
-            is_last = count == self._layout.last_rows + 1
+    def _doubt_totals(self, doubtful: Sequence[tuple[CsvRecord, str]]) -> None:
+        """Add the doubts about rows that may be totals, each with a setting that leaves out no ordinary row."""
+        if not doubtful:
+            return
+        suspects = {record.line for record, _ in doubtful} | self._left_out
+        labels = {cell.strip() for record, _ in doubtful for cell in record.cells if kind_of(cell) == "text"}
+        last_line = 0
+        for row in self._records.all():
+            last_line = row.line if width(row.cells) else last_line
+            if row.line not in suspects:
+                labels.difference_update(map(str.strip, row.cells))
+        known = self._settings.skip_totals if isinstance(self._settings.skip_totals, tuple) else ()
+        for record, reason in doubtful[:DOUBTS_MAX]:
+            is_last = record.line == last_line
             if is_last and self._settings.skip_last_rows == 0:
                 continue
-            others = (other.cells for other in self._records.all() if other.line != record.line)
-            labels = [cell.strip() for cell in record.cells if kind_of(cell) == "text"]
-            repeated = {cell.strip() for cells in others for cell in cells if cell.strip() in labels}
-            own = [label for label in labels if label not in repeated][:1]
-            known = self._settings.skip_totals if isinstance(self._settings.skip_totals, tuple) else ()
+            own = [cell.strip() for cell in record.cells if cell.strip() in labels]
+            choices = [DoubtChoice("keep it", {"skip-totals": False})]
             if own:
-                leaving = setting("skip-totals", [*known, *own])
+                label = max(own, key=lambda text: bool(label_of(text)))
+                choices.insert(0, DoubtChoice("leave it out", {"skip-totals": [*known, label]}))
             elif is_last:
-                leaving = _suggest_skipping(count)
-            else:
-                leaving = ""
-            advice = f"Set {leaving} to leave it out, or" if leaving else "Remove it if it is a total, or set"
-            advice += " `skip-totals: false` to keep it"
-            self._warnings.append(self._problem(record.line, f"`{_shown(record)}` {reason}", advice))
+                choices.insert(0, DoubtChoice("leave it out", _skip(self._layout.last_rows + 1)))
+            doubt = self._doubt("unlabelled-sum" if reason == HAS_SUM else "total-row", record, reason, choices)
+            self._doubts.append(doubt if len(choices) > 1 else replace(doubt, advice="Remove it if it is a total"))
+
+    def _doubt(self, kind: DoubtKind, record: CsvRecord, reason: str, choices: Sequence[DoubtChoice]) -> FileDoubt:
+        place = self._problem(record.line, "", "")
+        return FileDoubt(kind, f"`{_shown(record)}` {reason}", tuple(choices), file=place.file, line=place.line)
 
     def _problem(self, line: int, reason: str, advice: str) -> FileRefusedError:
         if self._sheet is not None:
@@ -254,9 +318,13 @@ class _Check:
         return FileRefusedError(reason, file=self._file, line=line, advice=advice)
 
 
-def _suggest_skipping(count: int) -> str:
+def _skip(count: int) -> dict[str, object]:
     """Return the setting that leaves out the last rows."""
-    return f"`skip-last-rows: {count}`" if count <= LAST_ROWS_MAX else "`skip-footers: true`"
+    return {"skip-last-rows": count} if count <= LAST_ROWS_MAX else {"skip-footers": True}
+
+
+def _suggest_skipping(count: int) -> str:
+    return setting(*_skip(count).popitem())
 
 
 def _shown(record: CsvRecord) -> str:

@@ -17,8 +17,14 @@ _WORDS = (
 )
 _SIGNS = "[合总總総小集][计計]|汇总|[합총소]계|รวม|कुल"
 """Words of scripts in which the boundary of a word cannot be recognised."""
-_TOTAL = re.compile(rf"\W*(?:(?:grand|sub|genel|общий) )?(?:{_WORDS}|{_SIGNS})(?: g[eé]n[eé]ral| geral)?\W*")
-_WORD = re.compile(rf"\b(?:{_WORDS})\b|{_SIGNS}|^\W*(?:alle?|overall|tous|toutes|tod[ao]s|tutt[ei]|ensemble|both)\b")
+_LABEL = f"(?:(?:grand|sub|genel|общий) )?(?:{_WORDS}|{_SIGNS})(?: g[eé]n[eé]ral| geral)?"
+_TOTAL = re.compile(rf"\W*{_LABEL}\W*")
+TOTAL_CELL = rf"""(?i)[\r\n\t,;|"'][ *=-]*{_LABEL}[ *:.]*[\r\n\t,;|"']"""
+"""The engine's pattern for a cell of CSV that says only "total"."""
+_TOTAL_WORD = re.compile(rf"\b(?:{_WORDS})\b|{_SIGNS}")
+_WORD = re.compile(rf"{_TOTAL_WORD.pattern}|^\W*(?:alle?|overall|tous|toutes|tod[ao]s|tutt[ei]|ensemble|both)\b")
+_NAME = re.compile(r"\W*(?:sums?|somm[ae]|s[ou]ma|razem|spolu|ergebnis)\W*")
+"""The labels that are also the names of places, parties and figures."""
 _STATISTIC = re.compile(
     r"(?:^|\s)(?:average|avg|mean|median|count|min|max|minimum|maximum|std|stdev|mittelwert|durchschnitt|anzahl|moyenne"
     r"|promedio|m[eé]dia|gemiddelde|среднее|平均)\W*$"
@@ -37,3 +43,13 @@ def label_of(text: str) -> Label:
     if _WORD.search(text):
         return "total" if _TOTAL.fullmatch(text) else "word"
     return "statistic" if _STATISTIC.search(text) else ""
+
+
+def has_total_word(text: str) -> bool:
+    """Return whether a label names a total, unlike "All Saints"."""
+    return _TOTAL_WORD.search(text.casefold()) is not None
+
+
+def may_be_name(text: str) -> bool:
+    """Return whether a label of totals is also a usual name, such as Somme."""
+    return _NAME.fullmatch(text.casefold()) is not None

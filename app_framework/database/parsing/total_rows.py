@@ -18,7 +18,7 @@ from operator import add, sub
 from typing import Literal, NamedTuple
 
 from app_framework.database.parsing.notation import kind_of
-from app_framework.database.parsing.total_labels import Label, label_of
+from app_framework.database.parsing.total_labels import Label, has_total_word, label_of, may_be_name
 
 KINDS_ROWS = 60
 """The number of rows that show which columns have numbers."""
@@ -37,10 +37,15 @@ COMPARISONS_MAX = 100_000
 """The most groups of rows that are compared with possible totals. With many of those, only near groups are."""
 SHARE_MIN = 0.6
 """The share of the rows with the same sign that must add up. Otherwise, Total may be the name of a company."""
+ROUNDING_SHARE_MAX = 0.05
+"""The most that rounding explains. Otherwise, 5 would be the sum of 1, 2 and 1."""
+EVIDENCE_MIN = 5
+"""The significant digits of a sum and the number of its rows together, from which it is not one by chance."""
+HAS_SUM = "has the sum of the other rows"
 
 _DECIMAL = re.compile(r"(?:^|[^0-9.,])0?(?P<first>[.,])[0-9]|(?P<last>[.,])(?:[0-9]{1,2}|[0-9]{4,})[^0-9.,]*$")
 _NOT_DIGITS = {sign: re.compile(f"[^0-9{sign}]") for sign in ("", ".", ",")}
-_MINUS = re.compile(r"^\D*[-(\u2212]|[0-9]\s*-$")
+_MINUS = re.compile(r"^\D*[-(\u2212]|[0-9]\s*-$|C[Rr]$")
 _EMPTY = frozenset({"", "-"})
 
 Sums = tuple[float, ...]
@@ -60,6 +65,7 @@ class FoundTotals:
 
     certain: Sequence[CsvRecord] = ()  # in their order
     doubtful: Sequence[tuple[CsvRecord, str]] = ()  # each with the reason for the doubt
+    labelled: frozenset[int] = frozenset()  # the lines of the certain ones that are called totals, and are sums
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -71,12 +77,25 @@ class _Suspect:
     places: tuple[int, ...]  # the cells that have the sign
     values: Sums
     before: Sums  # of all rows above it that have no sign
+    units: Sequence[float]  # the value of the last digit in each column
     is_end: bool = False  # whether no such row is below it
 
     @property
     def labels(self) -> tuple[tuple[int, str], ...]:
         """The cells that have the sign, with their places."""
         return tuple((place, self.record.cells[place]) for place in self.places)
+
+    @property
+    def is_labelled(self) -> bool:
+        """Whether a cell calls it a total."""
+        return any(has_total_word(text) for _, text in self.labels)
+
+
+class _Group(NamedTuple):
+    """The rows whose sum a suspect has."""
+
+    sums: Sums
+    is_clear: bool  # whether these are several rows
 
 
 @dataclass(slots=True)
@@ -118,8 +137,11 @@ class TotalFinder:
             for number_column in numbers.items()
             if not _is_key(sample, number_column[0], is_alone=len(numbers) == 1)
         ]
+        if not chosen and self.has_label():  # amounts such as 10, 20, 30 and 40 look like a key
+            chosen = [(place, decimal) for place, decimal in numbers.items() if place]
         del chosen[NUMBERS_MAX // 2 : -NUMBERS_MAX // 2]
         self._numbers = chosen
+        self._units = [_measure_unit((row.cells[place] for row in sample[:KINDS_ROWS]), sign) for place, sign in chosen]
 
     def has_label(self) -> bool:
         """Return whether a cell of the sample says only "total"."""
@@ -144,11 +166,16 @@ class TotalFinder:
         if not self._numbers or (rows is self._sample and not formulas and not self._has_signs()):
             return FoundTotals()
         scan = self._scan(rows, formulas)
-        certain = _confirm_suspects(scan)
+        certain, groups = _confirm_suspects(scan)
         if not certain and (outline := _find_outline_totals(scan)):
             return FoundTotals(tuple(sorted(outline)))
         doubtful = (*self._unlabelled(scan), *self._unequal(scan, certain))
-        return FoundTotals(tuple(suspect.record for suspect in scan.suspects if suspect in certain), doubtful)
+        labelled = frozenset(
+            suspect.record.line
+            for suspect, group in groups.items()
+            if suspect in certain and _is_labelled_sum(suspect, group.sums, is_alone=len(certain) == 1)
+        )
+        return FoundTotals(tuple(suspect.record for suspect in scan.suspects if suspect in certain), doubtful, labelled)
 
     def _labels(self) -> set[Label]:
         texts = {record.cells[place] for record in self._sample for place in self._texts}
@@ -175,7 +202,7 @@ class TotalFinder:
             if not any(number is not None for number in numbers):
                 continue
             if sign and len(scan.suspects) < SUSPECTS_MAX:
-                scan.suspects.append(_Suspect(record, sign, places, values, scan.total))
+                scan.suspects.append(_Suspect(record, sign, places, values, scan.total, self._units))
                 continue
             scan.total = tuple(map(add, scan.total, values))
             if len(scan.rows) < OUTLINE_ROWS_MAX:
@@ -217,19 +244,70 @@ class TotalFinder:
             equal = [at for at in filled if isclose(values[at], rest[at], abs_tol=0.005 * (abs(rest[at]) >= 10))]
             equal = [at for at in equal if rest[at + count] >= 2]
             is_rare = any(abs(values[at]) >= 100 and rest[at + count] >= 3 for at in equal)
+            # So do round amounts, such as 10, 20 and 30.
+            if sum(_count_digits(values[at]) for at in equal) + rest[0] < EVIDENCE_MIN:
+                continue
             if equal and (is_rare or 2 * len(equal) > len(filled) or (len(equal) > 1 and rest[0] > 3)):
-                yield record, "has the sum of the other rows"
+                yield record, HAS_SUM
                 return
 
     def _unequal(self, scan: _Scan, certain: Collection[_Suspect]) -> Iterator[tuple[CsvRecord, str]]:
-        """Yield the rows that are called totals and are as large as totals, although other rows do not add up to it."""
-        labels = Counter(suspect.labels for suspect in scan.suspects if suspect not in certain)
+        """Yield the rows that are called totals, although other rows do not add up to them."""
+        alike: dict[object, list[_Suspect]] = {}
         for suspect in scan.suspects:
-            is_called = suspect.sign in ("total", "formula") or (suspect.sign == "word" and len(certain) > 1)
-            is_placed = suspect.is_end or not suspect.before[0] or certain
-            is_large = any(value > most > 0 for value, most in zip(suspect.values[1:], scan.largest, strict=False))
-            if suspect not in certain and is_called and is_placed and is_large and labels[suspect.labels] == 1:
-                yield suspect.record, "looks like a total, but the other rows do not add up to it"
+            if suspect not in certain:
+                alike.setdefault(suspect.labels, []).append(suspect)
+        confirmed = {suspect.labels for suspect in certain}
+        doubtful = []
+        for labels, group in alike.items():
+            is_called = any(label_of(text) == "total" and not may_be_name(text) for _, text in group[0].labels)
+            # A label in many rows of the usual size is a member, such as a company or a kind of eclipse.
+            is_single = len(group) == 1
+            is_total = is_called and (is_single or labels in confirmed or _may_be_subtotals(group, scan))
+            if is_total or (is_single and _stands_out(group[0], scan, len(certain))):
+                doubtful += group
+            elif is_called and group[-1].is_end and _has_large_sum(group[-1].values, scan):
+                doubtful.append(group[-1])
+        for record in sorted(suspect.record for suspect in doubtful):
+            yield record, "looks like a total, but the other rows do not add up to it"
+
+
+def _may_be_subtotals(group: Sequence[_Suspect], scan: _Scan) -> bool:
+    """Return whether a few rows together are about as large as all ordinary ones."""
+    together = tuple(map(sum, zip(*(suspect.values for suspect in group), strict=True)))
+    return 2 * len(group) <= scan.total[0] and _has_large_sum(together, scan)
+
+
+def _has_large_sum(values: Sums, scan: _Scan) -> bool:
+    return any(abs(values[at]) >= 0.75 * abs(scan.total[at]) > 0 for at in range(1, 1 + len(values) // 2))
+
+
+def _stands_out(suspect: _Suspect, scan: _Scan, totals: int) -> bool:
+    """Return whether a row with a weaker label has the size and the place of a total, given the number of others."""
+    is_called = suspect.sign in ("total", "formula")
+    if suspect.sign == "word":
+        is_called = totals > 1 or (suspect.is_end and suspect.is_labelled and _has_large_sum(suspect.values, scan))
+    is_placed = suspect.is_end or not suspect.before[0] or totals > 0
+    is_large = any(value > most > 0 for value, most in zip(suspect.values[1:], scan.largest, strict=False))
+    return is_called and is_placed and is_large
+
+
+def _is_labelled_sum(suspect: _Suspect, sums: Sums, *, is_alone: bool) -> bool:
+    """Return whether a total needs no question: it is called one, and only rounding separates it from the sum."""
+    if not suspect.is_labelled or (suspect.sign == "word" and is_alone and not suspect.is_end):
+        return False
+    filled = [at for at in range(1, 1 + len(sums) // 2) if suspect.values[at]]
+    equal = [at for at in filled if _is_rounded_sum(suspect, sums, at)]
+    # Prices and years do not add up, but a small quantity may by chance.
+    return len(equal) == len(filled) or 2 * len(equal) > len(filled) or any(abs(sums[at]) >= 100 for at in equal)
+
+
+def _is_rounded_sum(suspect: _Suspect, sums: Sums, at: int) -> bool:
+    """Return whether a number is the sum of its column, if it and each summand were rounded."""
+    value = suspect.values[at]
+    unit = suspect.units[at - 1]
+    error = (sums[at + len(sums) // 2] * unit + max(unit, _measure_last_digit(value))) / 2
+    return isclose(value, sums[at], abs_tol=min(error, ROUNDING_SHARE_MAX * abs(value)))
 
 
 def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
@@ -253,8 +331,8 @@ def _is_key(sample: Sequence[CsvRecord], place: int, *, is_alone: bool) -> bool:
     return is_even or is_dense or (place == 0 and numbers == ordered and not (is_alone and ends_with_sum))
 
 
-def _confirm_suspects(scan: _Scan) -> set[_Suspect]:
-    """Return the suspects that add up."""
+def _confirm_suspects(scan: _Scan) -> tuple[set[_Suspect], dict[_Suspect, _Group]]:
+    """Return the suspects that add up, and the rows of those that stand next to theirs."""
     suspects = scan.suspects
     repeats = Counter(suspect.labels for suspect in suspects)
     alike: dict[object, list[_Suspect]] = {}
@@ -279,7 +357,7 @@ def _confirm_suspects(scan: _Scan) -> set[_Suspect]:
         if sum(suspect in first for suspect in group) >= SHARE_MIN * len(group):
             possible.update(group)
     found = first if possible >= first.keys() else _find_sums(scan, possible)
-    clear = [suspect for suspect, is_clear in found.items() if is_clear and not _only_resembles_a_row(suspect, scan)]
+    clear = [suspect for suspect, rows in found.items() if rows.is_clear and not _only_resembles_a_row(suspect, scan)]
     # One empty cell in the middle of a table is a missing value.
     has_totals = len(clear) > 1 or any(suspect.sign != "gap" or suspect.is_end for suspect in clear)
     certain = set(found) if has_totals else set[_Suspect]()
@@ -294,7 +372,7 @@ def _confirm_suspects(scan: _Scan) -> set[_Suspect]:
             certain.update(group)
     if any(suspect.is_end for suspect in certain):
         certain.update(suspect for suspect in suspects if suspect.is_end and suspect.sign in ("statistic", "formula"))
-    return certain
+    return certain, found
 
 
 def _find_outline_totals(scan: _Scan) -> list[CsvRecord]:
@@ -341,8 +419,8 @@ def _is_grand_total(suspect: _Suspect, scan: _Scan, *, is_unique: bool) -> bool:
     return _adds_up(suspect, scan.total) or _adds_up(suspect, everything)
 
 
-def _find_sums(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, bool]:
-    """Return the suspects that have the sum of rows next to them, each with whether these are several rows."""
+def _find_sums(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, _Group]:
+    """Return the suspects that have the sum of rows next to them, each with these rows."""
     below = dict(_find_sums_below_rows([(suspect, suspect.before) for suspect in scan.suspects], possible))
     rest = [
         (suspect, tuple(map(sub, scan.total, suspect.before)))
@@ -354,7 +432,7 @@ def _find_sums(scan: _Scan, possible: Collection[_Suspect]) -> dict[_Suspect, bo
 
 def _find_sums_below_rows(
     suspects: Sequence[tuple[_Suspect, Sums]], possible: Collection[_Suspect]
-) -> Iterator[tuple[_Suspect, bool]]:
+) -> Iterator[tuple[_Suspect, _Group]]:
     """Yield the suspects that have the sum of the rows between an earlier one and themselves.
 
     A suspect that does not add up may be an ordinary row or a wrong subtotal, so later ones are compared with both.
@@ -380,7 +458,7 @@ def _find_sums_below_rows(
         at, sums = found
         has_amount = any(suspect.values[1 : 1 + len(sums) // 2])
         is_whole = at == 0 and suspect.is_end and suspect.sign == "total"
-        yield suspect, has_amount and (sums[0] > 1 or is_whole or len(starts) - at > 2)
+        yield suspect, _Group(sums, has_amount and (sums[0] > 1 or is_whole or len(starts) - at > 2))
         starts[at + 1 :] = [(both, before)]
 
 
@@ -408,6 +486,8 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
     # Each number may have been rounded.
     tolerance = 5e-3 if suspect.sign == "total" else 1e-3
     equal = [at for at in filled if isclose(values[at], sums[at], rel_tol=tolerance)]
+    if suspect.sign != "gap" and sums[0] > 1.5 and len(equal) < len(filled) and suspect.is_labelled:
+        equal = [at for at in filled if at in equal or _is_rounded_sum(suspect, sums, at)]
     if sums[0] < 1.5:
         return len(equal) == len(filled)
     if suspect.sign in ("statistic", "formula") and suspect.is_end:
@@ -443,6 +523,17 @@ def _numbers(cells: Sequence[str], decimal: str) -> list[float]:
         with suppress(ValueError):
             return [*filter(isfinite, map(float, filter(None, cells)))]
     return [number for cell in cells if (number := _number(cell, decimal)) is not None]
+
+
+def _measure_unit(cells: Iterable[str], decimal: str) -> float:
+    """Return the value of the last digit in the cells with the most places."""
+    fractions = (re.search(f"[{decimal}]([0-9]+)", cell) for cell in cells) if decimal else ()
+    return 10.0 ** -max((len(fraction[1]) for fraction in fractions if fraction), default=0)
+
+
+def _count_digits(number: float) -> int:
+    """Return the number of significant digits."""
+    return len(f"{abs(number):.2f}".replace(".", "").strip("0"))
 
 
 def _measure_last_digit(number: float) -> float:

@@ -21,11 +21,17 @@ UNPACKED_BYTES_MAX = 1 << 30
 PIECE_BYTES = 1 << 20
 _DEFLATE_RATIO_MAX = 1032
 _CELL_BYTES_MAX = 1 << 16
+_COLUMNS_MAX = 1 << 14
 _WORKBOOK = "xl/workbook.xml"
 _FORMULA = re.compile(
     rb"<(?:\w+:)?c (?P<cell>[^>]*)>\s*<(?:\w+:)?f(?:\s[^>]*)?(?:/>|>(?P<formula>[^<]*)</(?:\w+:)?f>)"
     rb"(?:\s*<(?:\w+:)?v>(?P<result>[^<]+)<)?"
 )
+_ERROR = re.compile(
+    rb"""<(?:\w+:)?c (?P<cell>[^>]*\bt=["']e["'][^>]*)(?<!/)>\s*"""
+    rb"(?:<(?:\w+:)?f(?:\s[^>]*)?(?:/>|>[^<]*</(?:\w+:)?f>)\s*)?<(?:\w+:)?v>(?P<result>[^<]{1,40})<"
+)
+_VALUE_TYPE = "{urn:org:documentfoundation:names:experimental:calc:xmlns:calcext:1.0}value-type"
 _DOCUMENT = "content.xml"
 _TABLES = "{urn:oasis:names:tc:opendocument:xmlns:table:1.0}"
 _REFERENCE = re.compile(r"(?<![!\w$])\$?([A-Z]{1,3})\$?[0-9]+(?:\]?(:)\.?\$?([A-Z]{1,3})\$?[0-9]+)?")
@@ -93,6 +99,7 @@ class SheetDetails:
     without_result: str = ""  # a cell with a formula whose result is not stored, such as ``D2``
     sums: set[int] = field(default_factory=set)  # the rows with a formula that adds up cells of its own column
     totals: set[int] = field(default_factory=set)  # the total rows of tables
+    errors: dict[tuple[int, int], str] = field(default_factory=dict)  # results such as #REF!, by row and column
 
 
 def sheet_details(path: Path, sheet: str, cells: CellRange) -> SheetDetails:
@@ -129,7 +136,11 @@ def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRang
                         details.without_result = details.without_result or f"{column_letters(column)}{row + 1}"
                     if _adds_up_column(formula, column_letters(column)):
                         details.sums.add(row)
-                column += int(element.get(_TABLES + "number-columns-repeated", 1))
+                repeats = int(element.get(_TABLES + "number-columns-repeated", 1))
+                if element.get(_VALUE_TYPE) == "error":
+                    for place in range(column, column + min(repeats, _COLUMNS_MAX)):
+                        details.errors[row, place] = "".join(element.itertext())[:40]
+                column += repeats
             if not is_start and kind in ("table-row", "table"):
                 element.clear()
     return details
@@ -143,13 +154,16 @@ def _read_excel_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) 
     is_computed = not any(element.get("fullCalcOnLoad") in ("1", "true") for element in workbook.iter())
     zero = ""
     with archive.open(name) as part:
-        for found in _find_formulas(part):
+        for found in _find_special_cells(part):
             place = _PLACE.search(found["cell"])
             if place is None:
                 continue
             letters = place[1].decode()
             row = int(place[2]) - 1
             if column_number(letters) not in cells.columns or row not in cells.rows:
+                continue
+            if found.re is _ERROR:
+                details.errors[row, column_number(letters)] = found["result"].decode(errors="replace")
                 continue
             if _adds_up_column((found["formula"] or b"").decode(errors="replace"), letters):
                 details.sums.add(row)
@@ -204,10 +218,12 @@ def _part(archive: zipfile.ZipFile, workbook: ET.Element, sheet: str) -> str:
     raise KeyError(sheet)
 
 
-def _find_formulas(part: IO[bytes]) -> Iterator[re.Match[bytes]]:
-    """Yield the cells with formulas. The end of each piece is read again with the next one."""
+def _find_special_cells(part: IO[bytes]) -> Iterator[re.Match[bytes]]:
+    """Yield the cells with formulas or errors. The end of each piece is read again with the next one."""
     rest = b""
     while piece := part.read(PIECE_BYTES):
         text = rest + piece
         yield from _FORMULA.finditer(text)
+        if b't="e"' in text or b"t='e'" in text:
+            yield from _ERROR.finditer(text)
         rest = text[-_CELL_BYTES_MAX:]

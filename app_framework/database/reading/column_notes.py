@@ -9,6 +9,7 @@ from itertools import pairwise
 
 from app_framework.database.files.errors import join_names, setting
 from app_framework.database.files.settings import FileSettings
+from app_framework.database.model.file_doubt import DoubtKind
 from app_framework.database.parsing import notation as n
 from app_framework.database.parsing.notation import looks_like
 
@@ -35,6 +36,7 @@ class ColumnNote:
     examples: tuple[str, ...] = ()  # the texts that it is about
     files: str = ""  # the names of the files that it is about
     advises_setting: bool = False  # whether a setting is known to give the column a type
+    kind: DoubtKind = "words"  # of the doubt, if there is an advice
     # The settings of the whole source that the advice begins with, by their names in `FileSettings`.
     source_settings: Mapping[str, object] = field(default_factory=dict, compare=False)
 
@@ -218,6 +220,6 @@ def doubt_about_century(years: Collection[int]) -> ColumnNote | None:
     last = ordered[-1]
     early = first - 100 if is_contradicted else min(year for year in ordered if year >= FAR_YEAR - 10) - 100
     start = min(1930, early)
-    text = f"read with the year {last} for '{last % 100}', but the century may be that of {last - 100}"
+    text = f"read with the year {last} for '{last % 100}', but its century is unclear: it may be {last - 100}"
     advice = f"Set `century-start: {start}` for {start} to {start + 99}, or `century-start: 1969` for 1969 to 2068"
-    return ColumnNote(text, advice)
+    return ColumnNote(text, advice, kind="century")

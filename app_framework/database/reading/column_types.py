@@ -135,6 +135,7 @@ class ColumnTypes:
         declared: the declared types by column.
         nulls: texts that mean a missing value in columns of other types than text.
         by_file: the same rows by file, if they come from files.
+        keeps_ambiguous: whether an undeclared column that can be read in several ways is text, with a note.
 
     Attributes:
         may_be_blank: whether some rows may have no value at all.
@@ -150,8 +151,10 @@ class ColumnTypes:
         declared: Mapping[str, DataType],
         nulls: frozenset[str] = frozenset(),
         by_file: FileNotations | None = None,
+        keeps_ambiguous: bool = False,
     ) -> None:
         self.may_be_blank = True
+        self._keeps_ambiguous = keeps_ambiguous
         self._by_file = by_file
         self._reader = reader
         self._rows = rows
@@ -365,7 +368,12 @@ class ColumnTypes:
             sign = decimal or ("." if self._has_decimal_point(column) else "")
             possible = [candidate for candidate in possible if sign in ("", candidate.decimal)]
         if len(possible) > 1:
-            raise self._ambiguous(column, possible)
+            refusal = self._ambiguous(column, possible)
+            if column.type is not None or not self._keeps_ambiguous:
+                raise refusal
+            text = f"text because {refusal.reason}"
+            note = ColumnNote(text, refusal.advice, files=refusal.file, advises_setting=True, kind="notation")
+            return ColumnReading(column.name, VARCHAR, note=note)
         notation = possible[0] if possible else None
         note = ColumnNote()
         if notation is not None:
@@ -379,11 +387,7 @@ class ColumnTypes:
         return ColumnReading(column.name, _TYPES[notation.kind], notation, note)
 
     def _with_century(self, column: _Column, notation: Notation) -> tuple[Notation, ColumnNote]:
-        """Return a notation with its century, if it has two digits for the year.
-
-        Raises:
-            FileRefusedError: the century is doubtful. Tables without `convert_texts` get a note, and stay readable.
-        """
+        """Return a notation with its century, if it has two digits for the year, and the doubt about that."""
         if "%y" not in (notation.day or ""):
             return notation, ColumnNote()
         if self._settings.century_start is not None:
@@ -393,11 +397,7 @@ class ColumnTypes:
         note = doubt_about_century(years)
         if note is None:
             return notation, ColumnNote()
-        example = years[max(years)]
-        if self._choice.is_lenient:
-            reason = f"its years have two digits, so their century is unclear, as in {example!r}"
-            raise FileRefusedError(reason, file=self._locate(column, [example]), column=column.name, advice=note.advice)
-        return notation, replace(note, examples=(example,))
+        return notation, replace(note, examples=(years[max(years)],))
 
     def _note(self, column: _Column) -> ColumnNote:
         """Return why a column is text, if that may surprise."""

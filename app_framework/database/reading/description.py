@@ -42,7 +42,7 @@ class FileDescription:
     columns: Sequence[FileColumn]
     first: Sequence[Row]  # its first rows
     settings: Mapping[str, object]  # the settings with which the file is read in the same way, by their names in YAML
-    warnings: Sequence[str] = ()  # the doubts about rows and columns, each with its advice
+    warnings: Sequence[str] = ()  # about rows and columns, each with its advice
 
     def yaml(self, table: str, written: str, file: str) -> str:
         """Return the configuration of a table with which this file and similar ones are read in the same way."""
@@ -103,6 +103,7 @@ def describe_file(
             raise FileRefusedError(f"it has no column {unknown[0]!r}", file=source.name)
         if misfits := table.misfits(1):
             raise misfits[0]
+        table.refuse_doubts()
         return FileDescription(
             table.cursor.count(f"SELECT count(*) FROM ({table.query})"),
             [FileColumn(column.name, column.type, _note(column)) for column in table.columns],

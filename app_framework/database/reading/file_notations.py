@@ -211,7 +211,7 @@ class FileNotations:
                 if is_doubtful:
                     doubtful[number] = notation
             files.setdefault(notation, []).append(number)
-        return ChosenNotations(files, self._describe_doubt(column, survey, doubtful))
+        return ChosenNotations(files, self._describe_doubt(column, survey, doubtful, {*proven.values()}))
 
     @staticmethod
     def _follow_others(
@@ -238,20 +238,25 @@ class FileNotations:
         advice = f"Set {formats}, or write its dates as 2024-12-31"
         if column.type is not None:
             raise FileRefusedError(reason, file=file.name, column=column.name, advice=advice)
-        return ChosenNotations({}, ColumnNote(f"text because {reason}", advice, files=file.name))
+        return ChosenNotations({}, ColumnNote(f"text because {reason}", advice, files=file.name, kind="notation"))
 
-    def _describe_doubt(self, column: MixedColumn, survey: _Survey, doubtful: Mapping[int, Notation]) -> ColumnNote:
+    def _describe_doubt(
+        self, column: MixedColumn, survey: _Survey, doubtful: Mapping[int, Notation], conventions: Collection[str]
+    ) -> ColumnNote:
+        """Return the doubt about the files that follow others, given the conventions that files have proved."""
         if not doubtful:
             return ColumnNote()
         number, notation = next(iter(doubtful.items()))
         reading = f"with the {notation.name}" if column.is_number else _describe(notation)
         text = f"read {reading}, but {survey[number].example!r} can be read in more than one way"
         fix = "numbers like 1234.5" if column.is_number else "dates like 2024-12-31"
-        return ColumnNote(
-            f"{text}, and the files of the table are not written alike",
-            f"If that is wrong, save the file with {fix}",
-            files=self._name_files(doubtful),
-        )
+        if len(conventions) == 1:
+            advice = f"Set `{notation.setting}` if that is right, or save the file with {fix}"
+        else:
+            name = "decimal" if column.is_number else "date-format"
+            advice = f"No `{name}` fits all of them, so save the file with {fix}"
+        text += ", and the files of the table are not written alike"
+        return ColumnNote(text, advice, files=self._name_files(doubtful), kind="notation")
 
     def _explain_text(self, column: MixedColumn, survey: _Survey) -> ChosenNotations | None:
         """Return why a column stays text although some files have only dates, or only numbers with signs."""

@@ -114,8 +114,14 @@ def read_rows(
     types = {column.name: column.type for column in table.columns.values()}
     settings = settings.over(table.settings)
     try:
-        with reader.table([SourceFile(path, "")], written, settings, types, header=True, bad=take, check=check) as rows:
-            for warning in rows.warnings:
+        with reader.table(
+            [SourceFile(path, "")], written, settings, types, is_write=True, bad=take, check=check
+        ) as rows:
+            # Among thousands of small batches, some rows have the sum of the others by chance.
+            by_chance = [doubt for doubt in rows.doubts if doubt.kind == "unlabelled-sum"]
+            rows.doubts = [doubt for doubt in rows.doubts if doubt not in by_chance]
+            rows.refuse_doubts()
+            for warning in (*by_chance, *rows.warnings):
                 _logger.warning("table %s: %s", table.name, warning)
             yield FileRows(rows, table, bad)
     except FileRefusedError as error:

@@ -4,22 +4,20 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
+from collections.abc import Iterable, Iterator, Sequence, Sized
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
 from app_framework.database.files.encoding import is_utf_8
-from app_framework.database.files.errors import FileRefusedError, setting
+from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR, FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.model.renamed_columns import (
-    RenamedColumns,
-    declare_renames,
-    list_renames,
-)
+from app_framework.database.model.file_doubt import FileDoubt
+from app_framework.database.model.renamed_columns import RenamedColumns
 from app_framework.database.parsing.prepared_file import PreparedFile
+from app_framework.database.reading.missing_columns import find_missing_columns
 
 SHEET_COLUMN = "sheet"
 _LAST_ROWS = re.compile(r"`skip-last-rows: [1-9][0-9]*`")
@@ -67,45 +65,52 @@ def advice_for(parts: Sized) -> Iterator[None]:
         raise
 
 
-def check_columns(files: Sequence[PreparedFile], declared: Iterable[str], renamed: RenamedColumns) -> None:
-    """Check that all files have the same columns, apart from declared ones. Objects may lack any.
+def doubt_columns(files: Sequence[PreparedFile], declared: Iterable[str], renamed: RenamedColumns) -> list[FileDoubt]:
+    """Return the doubts about the columns that some files lack.
 
     Raises:
-        FileRefusedError: a file has other columns than most files.
+        FileRefusedError: a file with a header has none of the usual columns, so it is no part of the table.
     """
-    named = [(file, _named(file)) for file in files if file.layout is not None]
-    if len(named) < 2:
-        return
-    usual = Counter(frozenset(names) for _, names in named).most_common(1)[0][0]
-    example, spelled = next((file, names) for file, names in named if names.keys() == usual)
+    headers = [(file, _named(file)) for file in files if file.layout is not None]
+    if not headers:
+        objects = ((file.source.name, [*_named(file).values(), *file.text.folder]) for file in files)
+        return find_missing_columns(objects, renamed)
+    usual = Counter(frozenset(names) for _, names in headers).most_common(1)[0][0]
+    example = next(file for file, names in headers if names.keys() == usual)
     known = {name.casefold() for name in declared}
-    for file, names in named:
-        odd = next((name for name in [*spelled, *names] if name not in (names.keys() & usual) | known), None)
-        if odd is not None:
-            has = "a" if odd in names else "no"
-            advice = "Set `allow-missing-columns: true` if files may lack columns"
-            if renames := _find_renames(spelled, [own for _, own in named]):
-                earlier = [(new, old) for new, old in list_renames(renamed) if new in dict(renames)]
-                others = " and ".join(repr(old) for _, old in renames)
-                verb = "is the same column" if len(renames) == 1 else "are the same columns"
-                columns = setting("columns", declare_renames([*earlier, *renames]))
-                advice += f", or give the table {columns} if {others} {verb}"
+    for file, names in headers:
+        if usual.isdisjoint(names) and not usual.union(names) <= known:
             raise FileRefusedError(
-                f"it has {has} column {(names | spelled)[odd]!r}, unlike {example.source.name}",
+                f"it has none of the columns of {example.source.name}",
                 file=file.source.name,
-                advice=advice,
+                advice="Remove it or give it that header, or set `allow-missing-columns: true`",
             )
+    required = {name for _, names in headers for name in names} - known
+    columns = ((file.source.name, [*names.values(), *file.text.folder]) for file, names in headers)
+    return find_missing_columns(columns, renamed, required)
 
 
-def _find_renames(usual: Mapping[str, str], headers: Sequence[Mapping[str, str]]) -> list[tuple[str, str]]:
-    """Return the usual and the other name of the one column in which each header may differ."""
-    renames = {}
-    for header in headers:
-        lacking = [usual[name] for name in usual.keys() - header.keys()]
-        further = [header[name] for name in header.keys() - usual.keys()]
-        if len(lacking) == len(further) == 1:
-            renames[further[0]] = lacking[0]
-    return [(new, old) for old, new in renames.items()]
+def doubt_rows(files: Sequence[PreparedFile]) -> list[FileDoubt]:
+    """Return the doubts about the rows of all files, without the choices that would drop or double other rows."""
+    has_totals = any(file.has_totals for file in files)
+    doubts = []
+    for doubt in (doubt for file in files for doubt in file.doubts):
+        choices = []
+        advice = doubt.advice
+        for choice in doubt.choices:
+            if has_totals and choice.settings.get("skip-totals") is False:
+                advice = ", or ".join(filter(None, [advice, "change its label if it is no total"]))
+            elif len(files) > 1 and "skip-last-rows" in choice.settings:
+                advice = advice or "remove the rows that are no data"
+            else:
+                choices.append(choice)
+        doubts.append(replace(doubt, choices=tuple(choices), advice=advice[:1].upper() + advice[1:]))
+    return doubts
+
+
+def find_partition(file: SourceFile) -> frozenset[tuple[str, str | None]]:
+    """Return the values in the names of a file's folders. A sheet is no partition, because it may be a copy."""
+    return frozenset(item for item in file.folder.items() if item[0] != SHEET_COLUMN)
 
 
 def _named(file: PreparedFile) -> dict[str, str]:

@@ -9,24 +9,28 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.errors import DatabaseError, EngineError, RowProblem
-from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.files.encoding import PIECE_BYTES
+from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataType
-from app_framework.database.model.load_warning import LoadWarning, LoadWarningKind
-from app_framework.database.model.quoting import quote
+from app_framework.database.model.file_doubt import ColumnUse, FileDoubt
+from app_framework.database.model.load_warning import LoadWarning
+from app_framework.database.model.quoting import literal, quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import Row
 from app_framework.database.model.values import ValueRefusedError, shown, value_reader
 from app_framework.database.parsing.csv_layout import known_names
-from app_framework.database.parsing.notation import missing_words
+from app_framework.database.parsing.error_cells import doubt_errors, list_known_words
+from app_framework.database.parsing.notation import FORMULA_ERRORS, missing_words
 from app_framework.database.parsing.prepared_file import (
     FileReading,
     PreparedFile,
@@ -36,21 +40,22 @@ from app_framework.database.parsing.prepared_file import (
 )
 from app_framework.database.parsing.text_file import FILE_NUMBER, ROW, TextFile, all_rows, joined, select_by_file
 from app_framework.database.reading.column_naming import AS_IN_FILES, ColumnNaming
+from app_framework.database.reading.column_notes import add_null_words
 from app_framework.database.reading.column_types import ColumnReading, ColumnTypes
 from app_framework.database.reading.file_notations import FileNotations, FileStyle, MixedNotation
-from app_framework.database.reading.file_sets import advice_for, check_columns, file_parts
+from app_framework.database.reading.file_sets import advice_for, doubt_columns, doubt_rows, file_parts, find_partition
 from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
 from app_framework.database.reading.notation_choice import NotationChoice
+from app_framework.database.reading.same_rows import find_same_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
 
 FILES_MANY = 20
 WARNINGS_MAX = 10
+_FILE = quote(FILE_NUMBER)
 _LONG = "(?:^|[^.0-9])[0-9]{16}"
 """The beginning of a whole number that a double may not have."""
-_QUOTED = re.compile("`(.*)`")
-"""The cells of the row that a warning is about."""
 
 
 class FileTable:
@@ -64,10 +69,12 @@ class FileTable:
         texts: the same rows in fewer files.
         numbered: whether to add the number of each row, as column `ROW`. This is possible for one file only.
         file_column: the name of a further column with the label of each row's file.
+        keeps_ambiguous: whether a column that can be read in several ways is text with a doubt.
 
     Attributes:
         cursor: the cursor of the engine that reads them.
         columns: the type and notation of each column, in the order of the files.
+        doubts: the doubts about the rows, and then those about the columns.
 
     Raises:
         FileRefusedError: the values of a column are ambiguous.
@@ -84,6 +91,7 @@ class FileTable:
         texts: Sequence[TextFile] = (),
         numbered: bool = False,
         file_column: str = "",
+        keeps_ambiguous: bool = False,
     ) -> None:
         self.files = files
         self.cursor = cursor
@@ -97,6 +105,8 @@ class FileTable:
         declared = dict(zip(known_names(declared, names), declared.values(), strict=True))
         has_words = settings.convert_texts or any(file.layout is not None for file in files)
         words = missing_words(settings.null_words) if has_words else frozenset()
+        self._reads_words = has_words
+        self._settings = settings
         choice = NotationChoice(settings, any(file.layout is None or file.kinds for file in files), kinds)
         styles = [_describe_style(file, choice, names) for file in files]
         by_file = all_rows(separate, names, self._nulls, with_blank=True, with_files=True)
@@ -109,6 +119,7 @@ class FileTable:
             # The engine finds the configured texts only if no spaces are around them.
             nulls=words | {*settings.null_values} if settings.convert_texts else words,
             by_file=FileNotations(cursor, by_file, styles),
+            keeps_ambiguous=keeps_ambiguous,
         )
         unnamed = frozenset.union(*(file.unnamed for file in files))
         nested = {name for name, found in kinds.items() if found == {"nested"}} - declared.keys()
@@ -137,8 +148,53 @@ class FileTable:
             # A row of words such as - and NA has as few values as a blank line.
             texts_of = [missing_ or quote(column.name) for missing_, column in zip(missing, self.columns, strict=True)]
             self._rows = f"SELECT * FROM ({self._rows}) WHERE coalesce({', '.join(texts_of)}) IS NOT NULL"
+        self._names = names
+        self.doubts = [*doubt_rows(files), *self._doubt_errors(), *_doubt_notes(self.columns)]
+        self._compared = [column for column in self.columns if all(column.name not in file.folder for file in read)]
         if file_column:
             self._add_file_column(file_column, declared.get(file_column, VARCHAR))
+
+    def _doubt_errors(self) -> Iterable[FileDoubt]:
+        """Return the doubts about the results of broken formulas that have become missing values."""
+        settings = self._settings
+        errors: dict[str, list[tuple[str, str]]] = {}
+        for file in self.files:
+            for name, cells in zip(known_names(file.errors, self._names), file.errors.values(), strict=True):
+                place = f" of {file.source.name}" if len(self.files) > 1 else ""
+                errors.setdefault(name, []).extend((cell + place, error) for cell, error in cells)
+        # In CSV, these are words, which `null-words` turns into missing values together with harmless ones.
+        words = FORMULA_ERRORS.difference(list_known_words(settings))
+        columns = [column.name for column in self.columns if column.type != VARCHAR and words & column.nulls]
+        suspects = [number for number, file in enumerate(self.files) if columns and _has_number_sign(file.text.path)]
+        if suspects:
+            listed = f"[{', '.join(map(literal, sorted(words)))}]"
+            searches = ", ".join(
+                f"list(DISTINCT trim({name})) FILTER (list_contains({listed}, trim({name})))"
+                for name in map(quote, columns)
+            )
+            rows = self._select_texts(suspects)
+            for number, *found in self.cursor.rows(f"SELECT {_FILE}, {searches} FROM ({rows}) GROUP BY 1 ORDER BY 1"):
+                place = self.files[int(str(number))].source.name or "the file"
+                for name, own in zip(columns, found, strict=True):
+                    if isinstance(own, list | tuple):
+                        errors.setdefault(name, []).extend((place, word) for word in sorted(own))
+        return doubt_errors(errors, settings, self.files[0].source.name if len(self.files) == 1 else "")
+
+    def _select_texts(self, numbers: Sequence[int]) -> str:
+        """Return a query for the texts in some files, with the column `FILE_NUMBER`."""
+        rows = all_rows([self.files[number].text for number in numbers], self._names, self._nulls, with_files=True)
+        return f"SELECT * REPLACE ({select_by_file(numbers, _FILE)} AS {_FILE}) FROM ({rows})"
+
+    def find_copies(self) -> list[list[SourceFile]]:
+        """Return the groups of files that have the same rows."""
+        values = ", ".join(f"{column.value} AS {quote(column.name)}" for column in self._compared)
+        groups = find_same_rows(
+            self.cursor,
+            {number: find_partition(file.source) for number, file in enumerate(self.files)},
+            lambda numbers: f"SELECT {_FILE}, {values} FROM ({self._select_texts(numbers)})",
+            [column.name for column in self._compared],
+        )
+        return [[self.files[number].source for number in group] for group in groups]
 
     def _add_file_column(self, name: str, kind: DataType) -> None:
         if kind != VARCHAR:
@@ -151,26 +207,28 @@ class FileTable:
 
     @property
     def row_warnings(self) -> list[LoadWarning]:
-        """The doubts about rows and their values, each with its advice. They last as long as the files."""
-        of_rows = [
-            LoadWarning(
-                "doubtful-row", str(warning), (warning.file, str(warning.line), *_QUOTED.findall(warning.reason))
-            )
-            for file in self.files
-            for warning in file.warnings
-        ]
-        typed = (column for column in self.columns if column.type != VARCHAR)
-        return [*of_rows[:WARNINGS_MAX], *_list_warnings("doubtful-notation", typed)]
+        """The warnings about rows that are left out. They last as long as the files."""
+        return [warning for file in self.files for warning in file.warnings][:WARNINGS_MAX]
 
     @property
     def text_warnings(self) -> list[LoadWarning]:
-        """The doubts about columns that have become text."""
-        return [*_list_warnings("text-column", (column for column in self.columns if column.type == VARCHAR))]
+        """The warnings about columns that have become text."""
+        return [_warn_of_text(column) for column in self.columns if column.type == VARCHAR and column.note.advice]
 
     @property
     def warnings(self) -> list[str]:
-        """The texts of all doubts."""
+        """The texts of all warnings."""
         return [warning.text for warning in (*self.row_warnings, *self.text_warnings)]
+
+    def refuse_doubts(self) -> None:
+        """Refuse the files if all their columns are read. A column of texts shows what the files have.
+
+        Raises:
+            FileRefusedError: there is a doubt.
+        """
+        for doubt in self.doubts:
+            if doubt.forbids("measure"):
+                raise doubt.to_error()
 
     @property
     def query(self) -> str:
@@ -228,6 +286,16 @@ class FileTable:
                 break
         return found[:limit]
 
+    def advise_on_misfits(self, limit: int) -> str:
+        """Return the setting for the words among the first values that do not fit. No digit is called missing."""
+        rows = self.bad_rows(limit, self._rows, numbered=False)
+        words = {str(row.values[problem.column]).strip() for row in rows for problem in row.problems}
+        if not self._reads_words or not words or any(len(word) > 40 or re.search("[0-9]", word) for word in words):
+            return ""
+        return (
+            f"Set {setting('null-words', [*add_null_words(self._settings, sorted(words))])} if they are missing values"
+        )
+
     def bad_rows(
         self, limit: int, rows: str = "", among: Iterable[str] | None = None, *, numbered: bool = True
     ) -> list[RejectedRow]:
@@ -269,13 +337,25 @@ class FileTable:
         return " OR ".join(f"({column.misfit})" for column in columns if column.misfit != "false")
 
 
-def _list_warnings(kind: LoadWarningKind, columns: Iterable[ColumnReading]) -> Iterator[LoadWarning]:
+def _warn_of_text(column: ColumnReading) -> LoadWarning:
+    note = column.note
+    place = f"{note.files}: " if note.files else ""
+    text = f"{place}column {column.name!r} is {note.text}. {note.advice}"
+    return LoadWarning("text-column", text, (note.files, column.name, *note.examples), column.name)
+
+
+def _doubt_notes(columns: Iterable[ColumnReading]) -> Iterator[FileDoubt]:
     for column in columns:
         note = column.note
         if note.advice:
-            place = f"{note.files}: " if note.files else ""
-            text = f"{place}column {column.name!r} is {note.text}. {note.advice}"
-            yield LoadWarning(kind, text, (note.files, column.name, *note.examples), column.name)
+            stops: ColumnUse = "arithmetic" if note.kind == "words" else "level"
+            reason = f"it is {note.text}"
+            yield FileDoubt(note.kind, reason, advice=note.advice, file=note.files, column=column.name, stops=stops)
+
+
+def _has_number_sign(path: Path) -> bool:
+    with path.open("rb") as content:
+        return any(b"#" in piece for piece in iter(lambda: content.read(PIECE_BYTES), b""))
 
 
 def _build_rejected_row(row: Row, columns: Sequence[ColumnReading]) -> RejectedRow:
@@ -311,7 +391,8 @@ class FileReader:
         settings: FileSettings,
         declared: Mapping[str, DataType],
         *,
-        header: bool = False,
+        is_write: bool = False,
+        keeps_ambiguous: bool = False,
         bad: TakeBadRow | None = None,
         check: Callable[[Sequence[PreparedFile]], None] | None = None,
         progress: LoadProgress = NO_PROGRESS,
@@ -324,7 +405,9 @@ class FileReader:
             written: their format.
             settings: the user's settings for them.
             declared: the declared types by column.
-            header: whether their first row must contain the column names.
+            is_write: whether they are sent to a table. Their first row then has the column names, and no row is left
+                out without a setting.
+            keeps_ambiguous: whether a column that can be read in several ways is text with a doubt, and no refusal.
             bad: receives the rows that do not have the columns of the file. This is possible for one file only, whose
                 other rows are then numbered. Without it, the file is refused.
             check: checks the columns of the files before their values are read.
@@ -334,7 +417,7 @@ class FileReader:
         Raises:
             FileRefusedError: a file cannot be read, or is ambiguous.
         """
-        reading = FileReading(settings, declared, header, bad)
+        reading = FileReading(settings, declared, is_write, bad, is_write, keeps_ambiguous)
         with TemporaryDirectory(dir=self._scratch) as scratch, closing(self.engine.cursor()) as cursor:
             folders = (Path(scratch) / str(number) for number in count())
             parts = [*file_parts(files, written, settings, Path(scratch), is_one_of_several=len(files) > 1)]
@@ -346,12 +429,12 @@ class FileReader:
                 if not prepared:
                     raise FileRefusedError("the file has no rows", file=files[0].name)
                 prepared = _name_columns(prepared, naming)
-                if not settings.allow_missing_columns:
-                    check_columns(prepared, declared, naming.renamed)
+                lacking = [] if settings.allow_missing_columns else doubt_columns(prepared, declared, naming.renamed)
                 if check is not None:
                     check(prepared)
                 with progress.checking(cursor):
                     table = _table(cursor, prepared, reading, folders, naming.file_column)
+            table.doubts += lacking
             yield table
 
     def close(self) -> None:
@@ -377,20 +460,21 @@ def _table(
     cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path], file_column: str
 ) -> FileTable:
     settings = reading.settings
-    declared = reading.declared
-    numbered = reading.bad is not None
+    read = partial(
+        FileTable, numbered=reading.bad is not None, file_column=file_column, keeps_ambiguous=reading.keeps_ambiguous
+    )
     try:
         texts = [file.text for file in files]
         if len(texts) > FILES_MANY:
             texts = joined(texts, next(folders))
-        return FileTable(cursor, files, settings, declared, texts=texts, numbered=numbered, file_column=file_column)
+        return read(cursor, files, settings, reading.declared, texts=texts)
     except DatabaseError:
         # The engine cannot read a row. The strict reader can, or explains the problem.
         files = [
             file if _is_readable(cursor, file, settings) else rewritten(file, next(folders), reading.bad)
             for file in files
         ]
-        return FileTable(cursor, files, settings, declared, numbered=numbered, file_column=file_column)
+        return read(cursor, files, settings, reading.declared)
 
 
 def _is_readable(cursor: Cursor, prepared: PreparedFile, settings: FileSettings) -> bool:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.files.errors import join_names, setting
 from app_framework.database.model.columns import misfit
 from app_framework.database.model.datatype import DOUBLE, DataType
+from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
 
 if TYPE_CHECKING:
@@ -36,8 +37,8 @@ class NumberFiles:
 
 def choose_common_type(
     cursor: Cursor, column: str, parts: Sequence[NumberFiles], declared: DataType | None
-) -> tuple[DataType, LoadWarning | None]:
-    """Return the type to which each file's numbers are converted, and a warning unless it is an exact one.
+) -> tuple[DataType, LoadWarning | FileDoubt | None]:
+    """Return the type to which each file's numbers are converted, and a warning or a doubt unless it is exact.
 
     The column stays one of floats if they keep every digit, so that a stored table keeps its type.
     """
@@ -46,9 +47,9 @@ def choose_common_type(
     if parts[0].is_list:
         keeps_digits = all(_keeps_digits(cursor, part) for part in exact)
         is_exact = keeps_digits and not any(part.type.scale for part in exact)
-        return DOUBLE.array, None if is_exact else _describe_floats(
-            column, floats, exact, None, keeps_digits=keeps_digits
-        )
+        if not keeps_digits:
+            return DOUBLE.array, _doubt_rounding(column, floats, exact, DOUBLE.array, declared)
+        return DOUBLE.array, None if is_exact else _describe_floats(column, floats, exact, None)
     if declared is not None and declared.numeric and _holds(cursor, declared, parts):
         return declared, None
     has_decimals = any(part.type.scale for part in exact)
@@ -61,7 +62,9 @@ def choose_common_type(
     is_float = declared is not None and declared.family == "float"
     if fitting is not None and not keeps_digits and not is_float:
         return fitting, None
-    return DOUBLE, _describe_floats(column, floats, exact, fitting, keeps_digits=keeps_digits)
+    if not keeps_digits:
+        return DOUBLE, _doubt_rounding(column, floats, exact, DOUBLE, declared)
+    return DOUBLE, _describe_floats(column, floats, exact, fitting)
 
 
 def _holds(cursor: Cursor, kind: DataType, parts: Sequence[NumberFiles]) -> bool:
@@ -88,18 +91,30 @@ def _list_exact_types(exact: Sequence[NumberFiles]) -> Iterator[DataType]:
 
 
 def _describe_floats(
-    column: str,
-    floats: Sequence[NumberFiles],
-    exact: Sequence[NumberFiles],
-    fitting: DataType | None,
-    *,
-    keeps_digits: bool,
+    column: str, floats: Sequence[NumberFiles], exact: Sequence[NumberFiles], fitting: DataType | None
 ) -> LoadWarning:
     files = [name for part in floats for name in part.names]
     others = join_names(name for part in exact for name in part.names)
-    effect = "become doubles, whose sums may differ in the last digits" if keeps_digits else "are rounded to doubles"
+    effect = "become doubles, whose sums may differ in the last digits"
     advice = "Write the files with the same type"
     if fitting is not None:
         advice += f", or set {setting('columns', {column: fitting.sql.lower()})}"
     text = f"{join_names(files)}: column {column!r} has floats, so the exact numbers of {others} {effect}. {advice}"
-    return LoadWarning("float-column" if keeps_digits else "rounded", text, (column, *files), column)
+    return LoadWarning("float-column", text, (column, *files), column)
+
+
+def _doubt_rounding(
+    column: str, floats: Sequence[NumberFiles], exact: Sequence[NumberFiles], kind: DataType, declared: DataType | None
+) -> FileDoubt | None:
+    """Return the doubt about numbers that lose digits in a `kind` of doubles, unless the table declares its type."""
+    if declared is not None:
+        return None
+    others = join_names(name for part in exact for name in part.names)
+    return FileDoubt(
+        "rounded",
+        f"it has floats, so the exact numbers of {others} would be rounded to doubles",
+        (DoubtChoice("round them", {"columns": {column: kind.sql.lower()}}),),
+        "Write the files with the same type",
+        file=join_names(name for part in floats for name in part.names),
+        column=column,
+    )

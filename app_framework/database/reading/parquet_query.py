@@ -4,27 +4,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import count
+from functools import partial
+from itertools import compress, count
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.files.errors import FileRefusedError, join_names
 from app_framework.database.files.formats import check_format
-from app_framework.database.files.settings import RECOGNISED
+from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import DataType, exact_types
+from app_framework.database.model.file_doubt import FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.quoting import literal_or_null, quote
 from app_framework.database.model.schema import Column
 from app_framework.database.model.version_columns import HIDDEN
-from app_framework.database.parsing.text_file import hides_file_index, literal_path, select_by_file
+from app_framework.database.parsing.text_file import FILE_NUMBER, hides_file_index, literal_path, select_by_file
 from app_framework.database.reading.column_naming import AS_IN_FILES, ColumnNaming
 from app_framework.database.reading.column_notes import advise_keeping
 from app_framework.database.reading.column_types import ColumnTypes
+from app_framework.database.reading.missing_columns import find_missing_columns
 from app_framework.database.reading.mixed_numbers import NumberFiles, choose_common_type
 from app_framework.database.reading.notation_choice import NotationChoice
+from app_framework.database.reading.same_rows import find_same_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
@@ -38,7 +43,9 @@ class SourceQuery:
 
     sql: str  # the query
     columns: Sequence[str]  # the columns of the rows
-    warnings: Sequence[LoadWarning] = ()  # the doubts about them
+    warnings: Sequence[LoadWarning] = ()
+    doubts: Sequence[FileDoubt] = ()
+    find_copies: Callable[[], list[list[SourceFile]]] = list  # returns the groups of files that have the same rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +56,19 @@ class _ParquetFile:
     renames: tuple[tuple[str, str], ...] = ()  # the present and the new names of columns
     conversions: tuple[str, ...] = ()  # the SQL of the columns that need the type of other files, with their names
 
+    @property
+    def names(self) -> list[str]:
+        """The new names of its columns."""
+        renames = dict(self.renames)
+        return [renames.get(column.name, column.name) for column in self.columns]
+
 
 def parquet_query(
-    cursor: Cursor, files: Sequence[SourceFile], types: Mapping[str, DataType], naming: ColumnNaming = AS_IN_FILES
+    cursor: Cursor,
+    files: Sequence[SourceFile],
+    types: Mapping[str, DataType],
+    naming: ColumnNaming = AS_IN_FILES,
+    settings: FileSettings = RECOGNISED,
 ) -> SourceQuery:
     """Return the query for the rows of Parquet files.
 
@@ -60,6 +77,7 @@ def parquet_query(
         files: the files. Their columns are matched by name.
         types: the required types of columns.
         naming: the renamed columns, and the column for the labels of the files.
+        settings: the user's settings for them.
 
     Raises:
         FileRefusedError: a file has another format, or a value does not fit its type.
@@ -76,7 +94,44 @@ def parquet_query(
             except FileRefusedError as refused:
                 raise FileRefusedError(refused.reason, file=suspect.source.name, column=refused.column) from None
         raise
-    return replace(query, warnings=[*of_numbers, *_describe_texts(cursor, described, types)])
+    remarks = [*of_numbers, *_describe_texts(cursor, described, types)]
+    if not settings.allow_missing_columns:
+        remarks += _doubt_columns(cursor, described, naming)
+    return replace(
+        query,
+        warnings=[remark for remark in remarks if isinstance(remark, LoadWarning)],
+        doubts=[remark for remark in remarks if isinstance(remark, FileDoubt)],
+        find_copies=partial(_find_copies, cursor, described),
+    )
+
+
+def _doubt_columns(cursor: Cursor, files: Sequence[_ParquetFile], naming: ColumnNaming) -> list[FileDoubt]:
+    """Return the doubts about the columns that files with rows lack."""
+    headers = [(file.source.name, [*file.names, *file.source.folder]) for file in files]
+    if len({frozenset(columns) for _, columns in headers}) == 1:
+        return []
+    return find_missing_columns(compress(headers, _count_rows(cursor, files)), naming.renamed)
+
+
+def _find_copies(cursor: Cursor, files: Sequence[_ParquetFile]) -> list[list[SourceFile]]:
+    if len(files) == 1:
+        return []
+    counts = _count_rows(cursor, files)
+    traits = {number: (frozenset(file.source.folder.items()), counts[number]) for number, file in enumerate(files)}
+
+    def select(numbers: Sequence[int]) -> str:
+        labelled = [replace(files[n], source=replace(files[n].source, label=str(n), folder={})) for n in numbers]
+        return _select_all_rows(cursor, labelled, FILE_NUMBER)
+
+    columns = [*{name.casefold(): name for file in files for name in file.names}.values()]
+    return [[files[number].source for number in group] for group in find_same_rows(cursor, traits, select, columns)]
+
+
+def _count_rows(cursor: Cursor, files: Sequence[_ParquetFile]) -> list[object]:
+    paths = ", ".join(literal_path(file.source.path) for file in files)
+    rows = cursor.rows(f"SELECT file_name, num_rows FROM parquet_file_metadata([{paths}])")
+    counts = {Path(str(name)): size for name, size in rows}
+    return [counts.get(file.source.path, True) for file in files]
 
 
 def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
@@ -144,8 +199,8 @@ def _describe_files(cursor: Cursor, files: Sequence[SourceFile], naming: ColumnN
 
 def _align_numbers(
     cursor: Cursor, files: Sequence[_ParquetFile], declared: Mapping[str, DataType]
-) -> tuple[list[_ParquetFile], list[LoadWarning]]:
-    """Return files that convert the columns which have floats in only some of them, and the warnings about these."""
+) -> tuple[list[_ParquetFile], list[LoadWarning | FileDoubt]]:
+    """Return files that convert the columns which have floats in only some of them, and the remarks on these."""
     places: dict[str, dict[Column, list[int]]] = {}
     for place, file in enumerate(files):
         renames = dict(file.renames)
@@ -180,8 +235,10 @@ def _select_numbers(column: Column, files: Sequence[SourceFile]) -> NumberFiles:
     return NumberFiles(kind, [file.name for file in files], f"SELECT {number} AS number FROM {read}", is_list)
 
 
-def _describe_texts(cursor: Cursor, files: Sequence[_ParquetFile], declared: Iterable[str]) -> Iterator[LoadWarning]:
-    """Yield a warning for each column whose numbers or dates become text, because other files have text in it."""
+def _describe_texts(
+    cursor: Cursor, files: Sequence[_ParquetFile], declared: Iterable[str]
+) -> Iterator[LoadWarning | FileDoubt]:
+    """Yield a warning and a doubt for each column whose numbers or dates become text beside that of other files."""
     texts: dict[str, list[tuple[SourceFile, str]]] = {}
     typed = {}
     for file in files:
@@ -196,12 +253,15 @@ def _describe_texts(cursor: Cursor, files: Sequence[_ParquetFile], declared: Ite
         other, column = typed[name]
         if _write_example(cursor, _select_file(other), column.name):  # a column without values has an arbitrary type
             first, spelled = texts[name][0]
-            text = (
-                f"{join_names(source.name for source, _ in texts[name])}: column {spelled!r} is text"
-                f"{_write_example(cursor, _select_file(first), spelled)}, so the {column.type.name} values of"
-                f" {other.name} become text, too. Write the files with the same type, or {advise_keeping(spelled)}"
+            names = [source.name for source, _ in texts[name]]
+            example = _write_example(cursor, _select_file(first), spelled)
+            reason = f"is text{example}, so the {column.type.name} values of {other.name} become text, too"
+            advice = f"Write the files with the same type, or {advise_keeping(spelled)}"
+            place = join_names(names)
+            yield LoadWarning(
+                "text-column", f"{place}: column {spelled!r} {reason}. {advice}", (spelled, *names), spelled
             )
-            yield LoadWarning("text-column", text, (spelled, *(source.name for source, _ in texts[name])), spelled)
+            yield FileDoubt("words", f"it {reason}", advice=advice, file=place, column=spelled, stops="arithmetic")
 
 
 def _select_file(file: SourceFile) -> str:

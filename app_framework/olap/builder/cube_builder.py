@@ -381,6 +381,8 @@ class _CubeBuilder:
         if own is None:
             return None
         result = aggregation.result(own[0].type)
+        if own[0].type.family == "text" and (result is None or definition.kind in ("min", "max")):
+            self.rows.read(definition.argument, definition.path, "arithmetic")  # a word may have made numbers text
         if result is None:
             text = f"{definition.kind} needs {aggregation.needs}; {definition.argument} is {own[0].type.name}."
             self.reader.add(definition.path, "TYPE_MISMATCH", text)
@@ -390,7 +392,7 @@ class _CubeBuilder:
 
     def _row_value(self, text: str, path: ConfigurationPath) -> tuple[Argument, frozenset[tuple[Path, str]]] | None:
         """Read an expression over a row, and find the columns that it needs."""
-        value = self.rows.read(text, path)
+        value = self.rows.read(text, path, "measure")
         return (Argument(value.sql, value.type), value.columns) if value else None
 
     def _aggregate_measure(

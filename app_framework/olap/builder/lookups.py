@@ -79,6 +79,7 @@ class LookupBuilder:
         return table
 
     def _column(self, table: TableSchema, name: str, path: ConfigurationPath, before: str = "") -> Column | None:
+        self._reader.check_doubts(table, name, "measure", path)
         column = table.columns.get(name)
         if column is None and before and not name:
             text = f"a lookup names a column: `{before}.{next(iter(table.columns), 'column')}`."

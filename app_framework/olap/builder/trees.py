@@ -169,6 +169,8 @@ class TreeBuilder:
         bound = read and self.reader.bind(read, f"FROM {quote(table.table.name)} AS {quote(NODE)}", path)
         if not read or not bound:
             return None
+        for name in sorted(key[1] for key in read.names if isinstance(key, tuple)):
+            self.reader.check_doubts(table.table, name, "level", path)
         sql, kind = bound
         if kind.family in ("array", "other"):
             self.reader.add(path, "TYPE_MISMATCH", f"a tree cannot use values of type {kind.name}; take a part of it.")

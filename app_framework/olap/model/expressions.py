@@ -11,7 +11,9 @@ from app_framework.database.database import Database, core_of
 from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import AmbiguousNameError, Expression, Resolve, UnknownColumnNameError
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.file_doubt import ColumnUse
 from app_framework.database.model.model_constraint import ModelConstraint
+from app_framework.database.model.schema import TableSchema
 from app_framework.olap.model.definition import ConfigurationPath
 from app_framework.olap.model.dimension import JoinTree, Path
 
@@ -80,6 +82,15 @@ class ExpressionReader:
             self._types[key] = tuple(column.type for column in self.database.describe(f"SELECT {columns} {source}"))
         return self._types[key]
 
+    def check_doubts(self, table: TableSchema, column: str, use: ColumnUse, path: ConfigurationPath) -> None:
+        """Refuse a use of a column whose files leave a doubt."""
+        doubts = [doubt for doubt in table._doubts if doubt.column == column and doubt.forbids(use)]
+        for doubt in doubts:
+            text = f"table {table.name!r} cannot be read: {str(doubt).rstrip('.')}."
+            if self.without:  # the author of a query must not see the rows that a doubt quotes
+                text = f"the files of table {table.name!r} leave a doubt about column {column!r}. The log explains it."
+            self.add(path, "DOUBTFUL_COLUMN", text)
+
     def check_format(self, text: str | None, kind: DataType, path: ConfigurationPath) -> None:
         """Refuse a format that does not fit the type."""
         if text is not None:
@@ -141,13 +152,29 @@ class RowReader:
         self._reader = reader
         self._values: dict[str, RowValue] = {}
 
-    def read(self, text: str, path: ConfigurationPath) -> RowValue | None:
+    def read(self, text: str, path: ConfigurationPath, use: ColumnUse = "level") -> RowValue | None:
         """Return the value of an expression over a row, None if it has a problem."""
-        if text in self._values:
-            return self._values[text]
+        value = self._values.get(text) or self._read_value(text, path)
+        if value is not None:
+            self._check_doubts(value.expression, use, path)
+        return value
+
+    def _check_doubts(self, read: Expression, use: ColumnUse, path: ConfigurationPath) -> None:
+        """Refuse the doubtful columns that an expression reads or joins by."""
+        columns = sorted((key for key in read.names if isinstance(key, tuple)), key=str)
+        for join in self.tree.needed(own for own, _ in columns):
+            if join.reference is not None:
+                columns += [(join.path[:-1], name) for name in join.reference.source_columns]
+                columns += [(join.path, name) for name in join.reference.target_columns]
+        for own, name in columns:
+            self._reader.check_doubts(self.tree.joins[own].table, name, use, path)
+
+    def _read_value(self, text: str, path: ConfigurationPath) -> RowValue | None:
         read = self._reader.read(text, self.tree.resolve, path)
         joins = frozenset(key[0] for key in read.names if isinstance(key, tuple)) if read else frozenset()
         bound = read and self._bind(read, joins, path)
+        if read and not bound:
+            self._check_doubts(read, "arithmetic", path)  # a word may have made a column of numbers text
         if not read or not bound:
             return None
         self._values[text] = RowValue(read, *bound, joins)

@@ -132,7 +132,9 @@ def test_an_ambiguous_file_follows_the_others_and_is_named_if_they_disagree(capl
     assert (load("month(day)"), caplog.text) == ([1, 2, 4], "")
     write(c="id,day|3,28/03/2024")
     assert load("month(day)") == [1, 2, 3, 4]
-    assert "d.csv: column 'day' is read as %m/%d/%Y, but '04/01/2024' can be read in more than one way" in caplog.text
+    assert (
+        "d.csv, column 'day': it is read as %m/%d/%Y, but '04/01/2024' can be read in more than one way" in caplog.text
+    )
 
 
 def test_an_ambiguous_file_that_is_like_no_other_needs_a_setting(caplog: pytest.LogCaptureFixture) -> None:
@@ -201,7 +203,7 @@ def test_a_parquet_file_with_another_type_is_named(caplog: pytest.LogCaptureFixt
 def test_a_column_may_have_several_previous_names() -> None:
     write(a="id,net|1,10", b="id,amount|2,20", c="id,Sum|3,30")
     with pytest.raises(ModelError, match=r"`columns: \{net: \{renamed-from: \[amount, Sum\]\}\}`"):
-        load("net")
+        load("net", where="net > 0")
     assert load("net", {"net": {"renamed-from": ["amount", "sum"]}}, where="amount > 10") == [20, 30]
     assert load("gross", {"gross": {"type": "text", "renamed-from": ["net", "amount", "sum"]}}) == ["10", "20", "30"]
 

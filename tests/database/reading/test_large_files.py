@@ -93,7 +93,7 @@ def test_a_load_moves_a_bar_to_its_end(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(sys, "stderr", Terminal())
     monkeypatch.setattr(progress.ProgressBar, "begin_stage", recorded)
     for name in "ab":
-        (tmp_path / f"{name}.csv").write_text("city,n\nUlm,1\n")
+        (tmp_path / f"{name}.csv").write_text(f"city,n\n{name},1\n")
     with Database.open(tables=[Table("t", Source.of(csv=str(tmp_path / "*.csv")))]):
         pass
     assert bars == sorted(bars, reverse=True)

@@ -230,19 +230,18 @@ def test_columns_of_several_files_are_matched_by_name_and_share_a_type(tmp_path:
 @pytest.mark.parametrize(
     ("odd", "reason"),
     [
-        ("Graz,7\nGraz,8\n", "b.csv: it has no column 'city'"),
-        ("city,pieces\nGraz,7\n", "b.csv: it has no column 'sold'"),
-        ("city,sold,note\nGraz,7,x\n", "b.csv: it has a column 'note'"),
+        ("Graz,7\nGraz,8\n", "b.csv: it has none of the columns of"),
+        ("city,pieces\nGraz,7\n", "b.csv, column 'sold': there is no such column"),
     ],
 )
 def test_the_file_of_a_pattern_with_other_columns_is_named(tmp_path: Path, odd: str, reason: str) -> None:
     for name in ("a", "c"):
-        (tmp_path / f"{name}.csv").write_text("city,sold\nWien,5\n")
+        (tmp_path / f"{name}.csv").write_text(f"city,sold\n{name},5\n")
     (tmp_path / "b.csv").write_text(odd)
     (tmp_path / "~$a.csv").write_bytes(b"\x05owner\0")
     with (
         pytest.raises(ModelError) as refused,
-        Database.open(tables=[Table("t", Source.of(csv=str(tmp_path / "*.csv")))]),
+        Database.open(tables=[Table("t", Source.of(csv=str(tmp_path / "*.csv"), where="sold > 0"))]),
     ):
         pass
     assert reason in str(refused.value)

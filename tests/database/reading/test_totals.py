@@ -20,11 +20,14 @@ Lines = list[tuple[object, ...]]
 
 
 def read(reader: FileReader, path: Path, **settings: object) -> tuple[int, list[str]] | str:
-    """Return the number of rows and the warnings, or the refusal."""
+    """Return the number of rows and the warnings and doubts, or the refusal."""
     given = FileSettings(**settings)  # type: ignore[arg-type]
     try:
         with reader.table([SourceFile(path, path.name)], format_of(path.name) or "csv", given, {}) as table:
-            return table.cursor.count(f"SELECT count(*) FROM ({table.query})"), table.warnings
+            return table.cursor.count(f"SELECT count(*) FROM ({table.query})"), [
+                *table.warnings,
+                *map(str, table.doubts),
+            ]
     except FileRefusedError as error:
         return str(error)
 
@@ -59,12 +62,12 @@ def report(draw: random.Random, regions: int) -> tuple[str, int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "regions"), sample(3, [*((seed, 3) for seed in range(40)), (1, 200)]))
-def test_a_report_is_refused_until_its_totals_are_left_out(
-    reader: FileReader, tmp_path: Path, seed: int, regions: int
-) -> None:
+def test_the_totals_of_a_report_are_never_loaded(reader: FileReader, tmp_path: Path, seed: int, regions: int) -> None:
     text, count = report(random.Random(seed), regions)
     (tmp_path / "a.csv").write_text(text, encoding="utf-8")
-    assert "`skip-totals: true`" in read(reader, tmp_path / "a.csv")
+    by_default = read(reader, tmp_path / "a.csv")
+    assert "`skip-totals: true`" in str(by_default)
+    assert isinstance(by_default, str) or (by_default[0], len(by_default[1])) == (count, 1)
     assert read(reader, tmp_path / "a.csv", skip_totals=True) == (count, [])
     assert read(reader, tmp_path / "a.csv", skip_totals=False) == (text.count("\n") - 1, [])
 
@@ -88,7 +91,7 @@ def test_only_rows_that_add_up_are_totals(reader: FileReader, tmp_path: Path, li
 
 
 @pytest.mark.parametrize("count", sample(1, [4, 25_000]))
-def test_a_sum_without_a_second_sign_stays_with_a_warning(reader: FileReader, tmp_path: Path, count: int) -> None:
+def test_a_sum_without_a_second_sign_is_a_doubt(reader: FileReader, tmp_path: Path, count: int) -> None:
     amounts = [row % 89 + 30 for row in range(count)]
     rows = "".join(f"shop {row},Ulm,{amount}\n" for row, amount in enumerate(amounts))
     (tmp_path / "a.csv").write_text(f"shop,city,amount\n{rows}Zed,Hof,{sum(amounts)}\n")
@@ -97,8 +100,12 @@ def test_a_sum_without_a_second_sign_stays_with_a_warning(reader: FileReader, tm
     assert f"line {count + 2:,}: `Zed, Hof, {sum(amounts)}` has the sum of the other rows" in warning
 
 
-@pytest.mark.parametrize(("ids", "warnings"), [("1 1 2", 0), ("2 1 1", 0), ("1 2 3", 0), ("2 2 4", 0), ("20 30 50", 1)])
-def test_three_small_ids_add_up_by_chance(reader: FileReader, tmp_path: Path, ids: str, warnings: int) -> None:
+@pytest.mark.parametrize(
+    ("ids", "warnings"), [("1 1 2", 0), ("2 1 1", 0), ("1 2 3", 0), ("2 2 4", 0), ("20 30 50", 0), ("123 234 357", 1)]
+)
+def test_three_small_or_round_numbers_add_up_by_chance(
+    reader: FileReader, tmp_path: Path, ids: str, warnings: int
+) -> None:
     (tmp_path / "a.csv").write_text("account,plan\n" + "".join(f"{one},team\n" for one in ids.split()))
     assert len(read(reader, tmp_path / "a.csv")[1]) == warnings
 
