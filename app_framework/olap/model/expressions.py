@@ -89,7 +89,8 @@ class ExpressionReader:
             text = f"table {table.name!r} cannot be read: {str(doubt).rstrip('.')}."
             if self.without:  # the author of a query must not see the rows that a doubt quotes
                 text = f"the files of table {table.name!r} leave a doubt about column {column!r}. The log explains it."
-            self.add(path, "DOUBTFUL_COLUMN", text)
+            if all(problem.message != text for problem in self.problems):  # one setting decides for all its readers
+                self.add(path, "DOUBTFUL_COLUMN", text)
 
     def check_format(self, text: str | None, kind: DataType, path: ConfigurationPath) -> None:
         """Refuse a format that does not fit the type."""

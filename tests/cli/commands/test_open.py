@@ -129,8 +129,8 @@ def test_files_that_cannot_be_read_are_reported_in_a_sentence(
 
 
 def test_a_text_among_numbers_is_reported(folder: Path, opened: Callable[..., str]) -> None:
-    """Otherwise nobody would know why the amounts cannot be added up. Errors of spreadsheets are missing values."""
-    fees = "\n".join(["city,amount,fee", *(f"Ulm,{row}.5,{row}" for row in range(20)), "Hof,about 7,#REF!"])
+    """Otherwise nobody would know why the amounts cannot be added up. NaN is a missing value."""
+    fees = "\n".join(["city,amount,fee", *(f"Ulm,{row}.5,{row}" for row in range(20)), "Hof,about 7,NaN"])
     (folder / "fees.csv").write_text(fees)
     told = opened("fees.csv")
     assert "column 'amount' is text because of 'about 7'; the others are numbers" in told
