@@ -18,6 +18,7 @@ from app_framework.database.files.errors import join_names
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.loading.source_comparison import select_as_declared
 from app_framework.database.loading.source_rows import list_condition_columns
+from app_framework.database.loading.written_values import write_option
 from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.quoting import quote
@@ -107,6 +108,11 @@ class SourceDoubts:
         if table.source is None:
             return []
         doubts = self._loaded[table.name] if table.name in self._loaded else self._read(table.name)
+        if table.source.reload == "never" and table.name not in self._loaded:  # no setting has an effect by itself
+            again = f"this table is only loaded again by a start with {write_option([table.name])}"
+            doubts = [replace(doubt, reason=f"{doubt.reason}, and {again}") for doubt in doubts]
+            if table.source.settings.over(table.settings).allow_missing_columns:
+                doubts = [doubt for doubt in doubts if doubt.kind != "missing-column"]
         present = {name.casefold(): name for name in columns}
         names = (present.get(doubt.column.casefold()) or present.get(_rename(table, doubt.column)) for doubt in doubts)
         return [replace(doubt, column=name) for doubt, name in zip(doubts, names, strict=True) if name]

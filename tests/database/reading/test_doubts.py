@@ -340,8 +340,8 @@ def test_numbers_that_doubles_would_round_are_refused() -> None:
 
 @pytest.mark.slow
 def test_a_doubt_lasts_as_long_as_its_files(caplog: pytest.LogCaptureFixture) -> None:
-    def start(column: str) -> None:
-        model = read_yaml(write_model({}, {"sum": column}))
+    def start(column: str, settings: Mapping[str, Any] = {}) -> None:
+        model = read_yaml(write_model(settings, {"sum": column}))
         with Database.open("sales.duckdb", tables=model.tables) as database:
             build_cubes(model.cubes, database)[0].close()
 
@@ -352,6 +352,29 @@ def test_a_doubt_lasts_as_long_as_its_files(caplog: pytest.LogCaptureFixture) ->
     with pytest.raises(ModelError, match=r"b\.csv, column 'tax'"):
         start("tax")
     assert not caplog.text, "the files were not read again"
+    with pytest.raises(ModelError, match=r"database\.discard=sales"):
+        start("tax", {"reload": "never"})
+    start("tax", {"reload": "never", "allow-missing-columns": True})
     write("b.csv", "shop,amount,tax|b,20,7")
     start("tax")
     start("tax")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("rates", "measure", "column"),
+    [
+        ("code,rate", {"sum": "amount * rates.rate"}, "shop"),
+        ("shop,factor", {"sum": "amount * rates.rate"}, "rate"),
+        ("shop,factor", {"lookup": "rates.rate", "by": {"shop": "shop"}}, "rate"),
+    ],
+)
+def test_joins_and_lookups_read_columns_too(rates: str, measure: object, column: str) -> None:
+    write("a.csv", "shop,amount|a,1|b,20")
+    Path("a.csv").write_text("id,shop,rate\n1,a,2\n")
+    Path("b.csv").write_text(f"id,{rates}\n2,b,3\n")
+    model = yaml.safe_load(write_model({}, measure))
+    model["database"]["tables"]["rates"] = {"source": {"csv": "*.csv"}}
+    model["database"]["references"] = ["sales.shop -> rates.shop"]
+    with pytest.raises(ModelError, match=f"column '{column}': there is no such column"):
+        CubeTester.from_yaml(yaml.safe_dump(model))
