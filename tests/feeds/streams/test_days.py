@@ -1,0 +1,47 @@
+"""Two desks follow a stream through many days, each of which ends with a marker."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from app_framework.testing import DistributionTestHelper
+from tests.feeds.streams.trades import SUBJECT, app, cancel, configure, describe_layout, trade
+
+
+@pytest.mark.slow
+def test_old_days_go_with_their_tombstones_and_do_not_return(
+    distribution: DistributionTestHelper, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    stream = distribution.stream("TRADES", ["trades.>", "closed.*"])
+    configuration, nodes = describe_layout("desks")
+    tables = configuration["database"]["tables"]
+    tables["trades"]["keep"] = {"as_of": "last 3 values"}
+    tables["closed"] = {"key": "as_of", "columns": {"as_of": "date"}, "source": {"stream": "TRADES"}}
+    as_of = {"levels": ["as_of"], "slicing": True, "default": {"max": "closed.as_of"}}
+    configuration["schemas"]["Risk"]["cubes"]["risk"]["dimensions"]["AsOf"] = as_of
+    for name, properties in nodes.items():
+        properties["database.tables.closed.source.subject"] = f"closed.{name}"
+    configure(configuration)
+    emea, _ = distribution.cluster(app, nodes=nodes)
+
+    def read(**query: object) -> object:
+        distribution.settle()
+        distribution.advance(1)
+        return emea.client.post("/cubes/firm/query", json={"measures": ["sizes"], **query}).json().get("rows")
+
+    tombstones = []
+    for day in range(1, 8):
+        date = f"2027-01-0{day}"
+        for name in nodes:
+            assert read() == ([[2 * (day - 1)]] if day > 1 else None)
+            stream.publish(SUBJECT, trade(name, as_of=date, desk=name.upper(), size=day), cancel("x", 2, as_of=date))
+            stream.publish(f"closed.{name}", {"as_of": date})
+        health = emea.client.get("/actuator/health/streams").json()
+        tombstones.append(health["details"]["tables"]["trades"]["tombstones"])
+    assert tombstones[-1] == tombstones[-3] > 0
+    assert read() == [[14]]
+    stream.publish(SUBJECT, trade("x", as_of="2027-01-01"), trade("x", as_of="2027-01-06"))
+    assert read(levels=["as_of"]) == [[f"2027-01-0{day}", 2 * day] for day in (5, 6, 7)]
