@@ -1,16 +1,19 @@
 """The routes of embedded dashboards give a viewer only its dashboard, and the start refuses one that cannot work."""
 
 import json
+import random
 import re
+from datetime import timedelta
 from urllib.parse import urlencode
 
 import pytest
 
 from app_framework.database import Database
 from app_framework.studio.pages import STATIC
+from app_framework.studio.periods.reader import CalendarReader
 from app_framework.testing import Client
 from app_framework.web.studio.asset_files import digest_assets
-from tests.studio.embed.shops import CARDS, STAFF, VIEWS, issue_token, prepare
+from tests.studio.embed.shops import CARDS, NOW, STAFF, VIEWS, issue_token, prepare
 
 SHOP = "https://*.shop.example"
 HIDING = {
@@ -130,6 +133,45 @@ def test_the_days_with_data_stay_cached_until_the_viewers_own_rows_change(node, 
         assert read_first_day() == first
     add_order("bay")
     assert read_first_day() == "2001-02-03" != first
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("zone", ["Pacific/Kiritimati", "Pacific/Pago_Pago"])
+def test_the_days_with_data_are_right_after_reading_only_the_changed_ones(tmp_path, monkeypatch, zone):
+    chance = random.Random(zone)
+    read = []
+    update_days = CalendarReader._update_days
+    read_coverage = CalendarReader.read_coverage
+    updates = []
+
+    async def note_update(*arguments):
+        updates.append(await update_days(*arguments))
+        return updates[-1]
+
+    async def note_days(reader, **options):
+        read.append([*await reader._count_rows(["day of the period"], {})])
+        return await read_coverage(reader, **options)
+
+    monkeypatch.setattr(CalendarReader, "_update_days", note_update)
+    monkeypatch.setattr(CalendarReader, "read_coverage", note_days)
+    with prepare(tmp_path, **{"server.enabled": False}).run() as node:
+        viewer, staff = Client(node, token=issue_token("bay")), Client(node, token=STAFF)
+        for _ in range(12):
+            for _ in range(chance.choice([1, 2, 5])):
+                created = NOW - timedelta(hours=chance.randrange(24 * chance.choice([2, 9])))
+                order = {"id": chance.randrange(4), "shop": chance.choice(["bay", "bay", "alp"]), "total": 1}
+                if chance.random() < 0.2:
+                    staff.post("/database/tables/orders/delete", json={"where": {"id": order["id"]}})
+                else:  # it may move an order to another day or shop
+                    staff.post("/database/tables/orders/rows", json=[order | {"created": created.isoformat()}])
+                if chance.random() < 0.5:  # another zone has other days, but the same record of changes
+                    viewer.post("/embed/cubes/sales/period", json={}).raise_for_status()
+            viewer.post("/embed/cubes/sales/period", json={"scope": {"time-zone": zone}}).raise_for_status()
+            query = {"measures": ["orders"], "levels": ["date"], "time-zone": zone}
+            assert [[str(day), rows] for day, rows in read[-1]] == viewer.post("/cubes/sales/query", json=query).json()[
+                "rows"
+            ]
+    assert sum(update is not None for update in updates) >= 8
 
 
 def test_only_a_response_that_is_asked_for_its_state_has_it(viewer):
