@@ -95,6 +95,30 @@ def test_commits_of_other_tenants_cause_no_message_and_no_query(play, cube):
 
 
 @CUBES
+def test_a_commit_visits_only_the_quiet_queries_whose_rows_it_has_changed(play, cube, monkeypatch):
+    visited = []
+    sort_commit = service.ContinuousQueries._sort_commit
+
+    def note_visit(queries, followed, *more):
+        visited.append(followed.manager._tenant)
+        sort_commit(queries, followed, *more)
+
+    async def story(shops):
+        async with (
+            follow(shops, cube, quiet=True) as (own, _),
+            follow(shops, cube, viewer=make_viewer("b"), quiet=True) as (other, _),
+        ):
+            await wait_until_seen(own, await order(shops, OWN))
+            await wait_until_seen(other, await order(shops, OTHER))
+            monkeypatch.setattr(service.ContinuousQueries, "_sort_commit", note_visit)
+            await wait_until_seen(own, await order(shops, OWN))
+            assert {*visited} == {"a"}
+        await until(lambda: not shops.node[CubeStreams].queries.questions)
+
+    play(story)
+
+
+@CUBES
 def test_a_new_token_finds_the_same_state_and_the_last_own_change(play, cube):
     async def story(shops):
         async with follow(shops, cube, quiet=True) as (_, first):
