@@ -58,7 +58,11 @@ def test_a_browser_keeps_only_files_whose_path_changes_with_their_content(node):
     anyone, staff = Client(node), Client(node, token=STAFF)
     paths = re.findall(r'(?:src|href)="([^"]+)"', anyone.get("/embed/frame").text)
     assert {path.split("/")[3] for path in paths} == {digest_assets((STATIC,))}
-    assert anyone.get(paths[-1]).headers["cache-control"] == "max-age=31536000, immutable"
+    for path in (paths[0], paths[-1]):
+        kept, plain = anyone.get(path), anyone.get(path.replace(f"/{digest_assets((STATIC,))}", ""))
+        assert kept.headers["cache-control"] == "max-age=31536000, immutable"
+        assert (kept.content, kept.headers["content-type"]) == (plain.content, plain.headers["content-type"])
+    assert anyone.get(f"/embed/assets/{digest_assets((STATIC,))}/%2e%2e/pages.py").status_code == 404
     assert anyone.get("/embed/assets/0123456789ab/embed/frame.js").status_code == 404
     for path in ("/embed/assets/embed/frame.js", "/assets/studio.js"):
         response = staff.get(path)
