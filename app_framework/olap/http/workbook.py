@@ -6,11 +6,15 @@ keeps 15 digits of a number, so an integer or decimal that would lose units or c
 
 from __future__ import annotations
 
+import asyncio
 import io
 import itertools
 import math
 import re
+import tempfile
+import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import ContextVar
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
@@ -43,6 +47,21 @@ _DATES = {
 }  # fmt: skip
 _MADE_AT = datetime(2000, 1, 1, tzinfo=UTC)
 """The time in the properties of each workbook. Equal results have equal bytes."""
+_ABANDONED: ContextVar[threading.Event | None] = ContextVar("abandoned workbook", default=None)
+
+
+async def write_in_thread(write: Callable[[], bytes]) -> bytes:
+    """Return a workbook that a thread writes. Cancelling the task stops the thread at its next row."""
+    abandoned = threading.Event()
+
+    def write_while_wanted() -> bytes:
+        _ABANDONED.set(abandoned)  # the thread has a copy of the context
+        return write()
+
+    try:
+        return await asyncio.to_thread(write_while_wanted)
+    finally:
+        abandoned.set()
 
 
 def workbook_of(cells: CellSet) -> bytes:
@@ -142,6 +161,10 @@ def _check_count(count: int) -> None:
         raise NotInWorkbookError(f"the answer has more than {ROWS_MAX:,} rows, the most that a worksheet has")
 
 
+class _AbandonedError(Exception):
+    """Ends the thread of a workbook that nobody waits for."""
+
+
 class _Book:
     """A workbook in memory. Use it as a context manager; it has its content afterwards."""
 
@@ -149,7 +172,9 @@ class _Book:
         import xlsxwriter  # only workbooks need it
 
         self._file = io.BytesIO()
-        self._book = xlsxwriter.Workbook(self._file, {"constant_memory": True, "nan_inf_to_errors": False})
+        self._folder = tempfile.TemporaryDirectory(prefix="workbook-")  # rows wait there
+        options = {"constant_memory": True, "nan_inf_to_errors": False, "tmpdir": self._folder.name}
+        self._book = xlsxwriter.Workbook(self._file, options)
         self._book.set_properties({"created": _MADE_AT.replace(tzinfo=None)})
 
     def add_sheet(
@@ -187,8 +212,14 @@ class _Book:
     def __enter__(self) -> _Book:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self._book.close()  # after an error too, because rows wait in temporary files
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        with self._folder:
+            try:
+                if kind is None:
+                    self._book.close()
+            finally:
+                for sheet in self._book.worksheets():
+                    sheet.row_data_fh.close()
 
 
 class _Sheet:
@@ -200,6 +231,7 @@ class _Sheet:
         self._columns = columns
         self._patterns = [_convert_format(column) for column in columns]
         self._formats: dict[tuple[str, bool], Any] = {}
+        self._abandoned = _ABANDONED.get()
         self.line = -1
 
     def write_header(self, heads: Sequence[Sequence[str]], first: Sequence[Sequence[object]], frozen: int) -> None:
@@ -213,6 +245,8 @@ class _Sheet:
                 self._sheet.write_string(self.line, at, text[:TEXT_MAX], self._format("", bold=True))
 
     def write(self, row: Sequence[object], *, bold: bool = False, depth: int = 0) -> None:
+        if self._abandoned is not None and self._abandoned.is_set():
+            raise _AbandonedError
         self.line += 1
         if depth:
             self._sheet.outline_settings(symbols_below=False)  # a total stands above its rows

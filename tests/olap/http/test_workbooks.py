@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import re
+import tempfile
+import threading
 import zipfile
 from collections.abc import Iterator
 from datetime import date, datetime, time
@@ -17,7 +20,7 @@ from app_framework.olap import CellSet
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.http import workbook
-from app_framework.olap.http.workbook import XLSX, workbook_of
+from app_framework.olap.http.workbook import XLSX, workbook_of, write_in_thread
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from app_framework.web.errors import NotInWorkbookError
@@ -166,3 +169,27 @@ def test_what_no_worksheet_can_hold_is_refused(client: Client, monkeypatch: pyte
     assert "Filter it, or choose CSV" in refused.json()["detail"]
     rows = client.post(URL.replace("query", "drillthrough"), json={"coordinates": {}}, headers={"Accept": XLSX})
     assert (rows.status_code, rows.json()["code"]) == (413, "TOO_LARGE")
+
+
+@pytest.mark.promise
+def test_a_workbook_stops_when_its_request_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    written: list[object] = []
+    has_begun, has_ended = threading.Event(), threading.Event()
+
+    def write_slowly(_: object, line: int, *__: object, bold: bool) -> None:
+        written.append(line)
+        has_begun.set()
+        assert has_ended.wait(30)
+
+    async def leave() -> None:
+        cells = CellSet("c", [CellColumn("n", "measure", "int64")], rows=[(n,) for n in range(100)])
+        request = asyncio.create_task(write_in_thread(lambda: workbook_of(cells)))
+        assert await asyncio.to_thread(has_begun.wait, 30)
+        request.cancel()
+        await asyncio.wait([request])
+        has_ended.set()
+
+    monkeypatch.setattr(workbook._Sheet, "_write_value", write_slowly)
+    asyncio.run(leave())  # which waits for the thread
+    assert (written, [*tmp_path.iterdir()]) == ([1], [])
