@@ -55,7 +55,8 @@ from benchmarks.totals import subtotals_and_distinct
 from benchmarks.trees import compare_with_columns
 from benchmarks.trials import Figure, Tell
 from benchmarks.vectors import compare_after_changes, compare_with_numpy
-from benchmarks.viewers.crowd import measure_crowd
+from benchmarks.viewers.crowd import TEN_THOUSAND, THOUSAND, measure_crowd
+from benchmarks.viewers.loads import compare_loads
 from benchmarks.viewers.memory import measure_viewers_memory
 from benchmarks.viewers.one_dashboard import compare_dashboard
 from benchmarks.visits import first_commits, pressure, work
@@ -246,11 +247,13 @@ Java 17.""",
         "Embedded dashboards",
         """\
 The dashboard has the six cards of the guide, in the time zone of Vienna. Each tenant has 1,000 orders, and all times
-are the processor time of the node. One dashboard runs in a Chromium that already has the files. The thousand replay
+are the processor time of the node. One dashboard runs in a Chromium that already has the files. The others replay
 its requests and messages over shared HTTP connections, each with a WebSocket of its own. Every order is a commit.""",
         {
             "viewers": Experiment(compare_dashboard, 5),
-            "viewers-crowd": _without_facts(measure_crowd),
+            "viewers-loads": Experiment(compare_loads, 5),
+            "viewers-crowd": _without_facts(partial(measure_crowd, THOUSAND)),
+            "viewers-ten-thousand": _without_facts(partial(measure_crowd, TEN_THOUSAND), 3),
             "viewers-memory": _without_facts(measure_viewers_memory, 1),
         },
     ),

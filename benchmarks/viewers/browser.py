@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import httpx
 
+from app_framework.web.studio.asset_files import CHART_LIBRARY
 from benchmarks.machine import wait_until_idle
 from benchmarks.pivot import FLAGS
 from benchmarks.viewers.shops import CARDS, ORDERS_PATH, WRITER_HEADERS, ShopNode, issue_token, make_order
@@ -71,11 +72,13 @@ class Dashboard:
 
     Attributes:
         requests: its requests for data so far.
+        files: the paths of the frame's own files.
         registrations: the messages that it has sent over WebSockets.
     """
 
     def __init__(self, browser: BrowserContext, node: ShopNode, tenant: int) -> None:
         self.requests: list[SentRequest] = []
+        self.files: list[str] = []
         self.registrations: list[str] = []
         self._node = node
         self._tenant = tenant
@@ -111,8 +114,10 @@ class Dashboard:
             self._page.wait_for_timeout(SETTLED_MS)
 
     def _note_request(self, request: Request) -> None:
-        if "authorization" in request.headers:
-            path = request.url.removeprefix(self._node.url)
+        path = request.url.removeprefix(self._node.url)
+        if path.startswith("/embed/assets/") and not path.endswith(CHART_LIBRARY):
+            self.files.append(path)
+        elif "authorization" in request.headers:
             accept = request.headers.get("accept", "*/*")
             self.requests.append(SentRequest(request.method, path, accept, request.post_data or ""))
 

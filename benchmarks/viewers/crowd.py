@@ -1,4 +1,4 @@
-"""A thousand open dashboards, idle and under orders. Each one replays what a real browser has sent."""
+"""Thousands of open dashboards, idle and under orders. Each one replays what a real browser has sent."""
 
 from __future__ import annotations
 
@@ -21,10 +21,9 @@ from benchmarks.trials import Bound, Figure, Tell
 from benchmarks.viewers.browser import Dashboard, SentRequest, open_browser
 from benchmarks.viewers.shops import ORDERS_PATH, TENANTS, WRITER_HEADERS, ShopNode, issue_token, make_order, run_node
 
-OPENED_AT_ONCE = 4
+OPENED_AT_ONCE = 25
 IDLE_S = 30
 """As long as the time between two checks of a token."""
-ORDERS_PER_S = 10
 ORDERS_S = 10
 TIMEOUT_S = 300
 
@@ -36,26 +35,47 @@ class Recording:
     opening: Sequence[SentRequest]
     reload: Sequence[SentRequest]
     registration: str
+    files: Sequence[str]
 
 
-def measure_crowd(trials: int, tell: Tell) -> Sequence[Figure]:
+@dataclass(frozen=True, slots=True)
+class Crowd:
+    """A number of dashboards, their orders, and the targets for them."""
+
+    tenants: int
+    orders_per_s: int
+    idle_cores: Bound | None
+    added_mb: Bound | None
+    total_mb: Bound | None
+    busy_cores: Bound
+
+
+THOUSAND = Crowd(TENANTS, 10, Bound(0.05), Bound(300), None, Bound(1.3, noisy=True))
+TEN_THOUSAND = Crowd(10_000, 25, None, None, Bound(2_000), Bound(1.5, noisy=True))
+
+
+def measure_crowd(crowd: Crowd, trials: int, tell: Tell) -> Sequence[Figure]:
     """All tenants open their dashboards, which then stay open for all trials."""
-    raise_file_limit(4 * TENANTS)
-    with run_node() as node:
-        with open_browser() as browser, closing(Dashboard(browser, node, 0)) as dashboard:
-            (registration,) = dashboard.registrations
-            recording = Recording([*dashboard.requests], dashboard.add_order(0), registration)
-        return asyncio.run(_run_crowd(node, recording, trials, tell))
+    raise_file_limit(4 * crowd.tenants)
+    with run_node(tenants=crowd.tenants) as node:
+        return asyncio.run(_run_crowd(crowd, node, record_dashboard(node), trials, tell))
 
 
-async def _run_crowd(node: ShopNode, recording: Recording, trials: int, tell: Tell) -> Sequence[Figure]:
+def record_dashboard(node: ShopNode) -> Recording:
+    """Open the dashboard of the first tenant in a new browser, and give it an order."""
+    with open_browser() as browser, closing(Dashboard(browser, node, 0)) as dashboard:
+        (registration,) = dashboard.registrations
+        return Recording([*dashboard.requests], dashboard.add_order(0), registration, dashboard.files)
+
+
+async def _run_crowd(crowd: Crowd, node: ShopNode, recording: Recording, trials: int, tell: Tell) -> Sequence[Figure]:
     empty_mb = resident_memory_mb(node.pid)
     delays_s: list[float] = []
     async with httpx.AsyncClient(base_url=node.url, timeout=TIMEOUT_S) as client, asyncio.TaskGroup() as tasks:
-        tell(f"open {TENANTS:,} dashboards")
-        frames = [_Frame(client, recording, tenant, delays_s.append) for tenant in range(TENANTS)]
+        tell(f"open {crowd.tenants:,} dashboards")
+        frames = [Frame(client, recording, tenant, delays_s.append) for tenant in range(crowd.tenants)]
         following = []
-        for first in range(0, TENANTS, OPENED_AT_ONCE):
+        for first in range(0, crowd.tenants, OPENED_AT_ONCE):
             some = frames[first : first + OPENED_AT_ONCE]
             await asyncio.gather(*(frame.load(recording.opening) for frame in some))
             following += [tasks.create_task(frame.follow()) for frame in some]
@@ -64,22 +84,24 @@ async def _run_crowd(node: ShopNode, recording: Recording, trials: int, tell: Te
         tell("idle")
         idle_cores = await _measure_cores(node, asyncio.sleep(IDLE_S))
         added_mb = resident_memory_mb(node.pid) - empty_mb
-        tell(f"{ORDERS_PER_S} orders a second")
+        tell(f"{crowd.orders_per_s} orders a second")
         busy_cores = []
         longest_s = []
         for trial in range(trials):
             delays_s.clear()
             began_s = read_processor_time_s(node.pid)
-            await _send_orders(client, frames, random.Random(trial))
+            await _send_orders(client, frames, crowd.orders_per_s, random.Random(trial))
             # A node that falls behind does the same work in more time, which must not make it look cheaper.
             busy_cores.append((read_processor_time_s(node.pid) - began_s) / ORDERS_S)
             longest_s.append(max(delays_s))
+        total_mb = resident_memory_mb(node.pid)
         for task in following:
             task.cancel()
     return [
-        Figure(f"Processor time of {TENANTS:,} idle dashboards", [idle_cores], "cores", Bound(0.05)),
-        Figure("… their additional memory", [added_mb], "MB", Bound(300)),
-        Figure(f"… with {ORDERS_PER_S} orders a second", busy_cores, "cores", Bound(1.3, noisy=True)),
+        Figure(f"Processor time of {crowd.tenants:,} idle dashboards", [idle_cores], "cores", crowd.idle_cores),
+        Figure("… their additional memory", [added_mb], "MB", crowd.added_mb),
+        Figure(f"… with {crowd.orders_per_s} orders a second", busy_cores, "cores", crowd.busy_cores),
+        Figure("… all memory of the node after them", [total_mb], "MB", crowd.total_mb),
         Figure("… the longest time until a dashboard has its order", longest_s, "s", Bound(5, noisy=True)),
     ]
 
@@ -91,7 +113,7 @@ async def _measure_cores(node: ShopNode, work: Awaitable[None]) -> float:
     return (read_processor_time_s(node.pid) - before_s) / (time.monotonic() - began_s)
 
 
-async def _send_orders(client: httpx.AsyncClient, frames: Sequence[_Frame], chance: random.Random) -> None:
+async def _send_orders(client: httpx.AsyncClient, frames: Sequence[Frame], rate: int, chance: random.Random) -> None:
     """Commit orders at a fixed rate, whether or not the node keeps up, and wait until all are visible."""
 
     async def commit(tenant: int) -> None:
@@ -101,9 +123,9 @@ async def _send_orders(client: httpx.AsyncClient, frames: Sequence[_Frame], chan
 
     began_s = time.monotonic()
     async with asyncio.TaskGroup() as commits:
-        for number in range(ORDERS_PER_S * ORDERS_S):
-            await asyncio.sleep(began_s + number / ORDERS_PER_S - time.monotonic())
-            commits.create_task(commit(chance.randrange(TENANTS)))
+        for number in range(rate * ORDERS_S):
+            await asyncio.sleep(began_s + number / rate - time.monotonic())
+            commits.create_task(commit(chance.randrange(len(frames))))
     await _wait_until(lambda: not any(frame.unseen for frame in frames))
 
 
@@ -113,7 +135,7 @@ async def _wait_until(is_done: Callable[[], bool]) -> None:
             await asyncio.sleep(0.1)
 
 
-class _Frame:
+class Frame:
     """A dashboard without a browser. Like the real one, it reloads if a message names a version that it lacks.
 
     Attributes:

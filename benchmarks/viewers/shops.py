@@ -22,6 +22,7 @@ from benchmarks.start import READY
 TENANTS = 1_000
 ROWS_EACH = 1_000
 LARGE_TENANT = 0
+ZONE = "Europe/Vienna"
 ORDERS_PATH = "/database/tables/orders/rows"
 CARDS = (
     ("figure", "Revenue", "#values=revenue"),
@@ -64,16 +65,9 @@ class ShopNode:
 
 
 @contextlib.contextmanager
-def run_node(checkout: Path = ROOT, large_rows: int = 0) -> Iterator[ShopNode]:
-    """Start a node. Each shop has its orders of a year, and `LARGE_TENANT` has `large_rows` more."""
-    rows = TENANTS * ROWS_EACH + large_rows
-    orders = f"""
-        SELECT i AS id,
-            'shop ' || if(hash(i, 1) % {rows} < {large_rows}, {LARGE_TENANT}, hash(i, 0) % {TENANTS}) AS shop,
-            now() - to_seconds((({rows} - i) * 365 * 86400 // {rows})::bigint) AS created,
-            'product ' || hash(i, 2) % 20 AS product, (hash(i, 3) % 400)::integer AS total
-        FROM range({rows}) AS numbers(i) ORDER BY id
-    """
+def run_node(checkout: Path = ROOT, large_rows: int = 0, tenants: int = TENANTS) -> Iterator[ShopNode]:
+    """Start a node with the orders of `select_orders`."""
+    orders = select_orders(large_rows, tenants)
     cards = [{"cube": "sales", "as": display, "title": title, "layout": layout} for display, title, layout in CARDS]
     dashboard = {"period": {"range": "last 30 days", "compare": "previous"}, "cards": cards}
     views = [{"cube": "*", "name": "Sales", "layout": dashboard}]
@@ -87,7 +81,19 @@ def run_node(checkout: Path = ROOT, large_rows: int = 0) -> Iterator[ShopNode]:
             yield ShopNode(f"http://127.0.0.1:{node.port}", node.pid)
 
 
-def issue_token(tenant: int, zone: str = "Europe/Vienna") -> str:
+def select_orders(large_rows: int = 0, tenants: int = TENANTS) -> str:
+    """Return the SQL of all orders. Each shop has those of a year, and `LARGE_TENANT` has `large_rows` more."""
+    rows = tenants * ROWS_EACH + large_rows
+    return f"""
+        SELECT i AS id,
+            'shop ' || if(hash(i, 1) % {rows} < {large_rows}, {LARGE_TENANT}, hash(i, 0) % {tenants}) AS shop,
+            now() - to_seconds((({rows} - i) * 365 * 86400 // {rows})::bigint) AS created,
+            'product ' || hash(i, 2) % 20 AS product, (hash(i, 3) % 400)::integer AS total
+        FROM range({rows}) AS numbers(i) ORDER BY id
+    """
+
+
+def issue_token(tenant: int, zone: str = ZONE) -> str:
     """Return the token of a shop's owner."""
     shop = f"shop {tenant}"
     tokens = ViewerTokens([ClusterSecret(_SECRET)], "shops")
