@@ -67,7 +67,7 @@ class FileRecords:
             return self._layout.end
         return max((record.line for record in self.all()), default=0) + 1
 
-    def read_text(self) -> str:
+    def read_body(self) -> str:
         """Return the text below the header, with a line end before it."""
         with self._path.open(encoding=self._form.encoding, errors="replace", newline="") as text:
             for _ in islice(text, self.above[-1].line if self.above else 0):

@@ -255,7 +255,7 @@ class _Check:
         """Return whether any cell says only "total". The engine finds it much faster than Python reads the rows."""
         if self._cursor is None:
             return False
-        return bool(self._cursor.rows("SELECT regexp_matches(?, ?)", [self._records.read_text(), TOTAL_CELL])[0][0])
+        return bool(self._cursor.rows("SELECT regexp_matches(?, ?)", [self._records.read_body(), TOTAL_CELL])[0][0])
 
     def _split(self, totals: Sequence[CsvRecord], footer: int) -> tuple[Sequence[CsvRecord], Sequence[CsvRecord]]:
         """Return the totals between the rows of the table, and those that have only notes below them."""
