@@ -156,6 +156,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "joserfc": ("login.provider", "login.tokens"),
     "nats": ("messaging.nats_bus", "messaging.nats_client"),
     "numpy": ("database.feeding.new_lines", "olap.aggregates.running_sums", "olap.partial", "sql_endpoint"),
+    "orjson": ("feeds.streams.messages", "web.content.encoding"),
     "packaging": ("boot", "cli"),
     "pandas": ("client.frames",),
     "polars": ("client.frames",),

@@ -115,7 +115,7 @@ class KeyedWriter:
                 self._cursor.execute(f"DROP TABLE IF EXISTS temp.{BATCH}")
 
     def _examine(self, retained_from: str) -> Sequence[Any]:
-        """Return the number, key, version, period and result of `where` of the changes that concern this node."""
+        """Return the number, key, version, period, result of `where` and failure of checks of this node's changes."""
         table = self._table
         conditions = ["true"]
         if table.parts:
@@ -127,9 +127,10 @@ class KeyedWriter:
                 first = f"CAST({literal(retained_from)} AS {table.columns[name].type.sql})"
                 conditions.append(f"({quote(name)} < {first}) IS NOT TRUE")
         is_wanted = f"TRY(({self._rules.where}) IS TRUE)" if self._rules.where else "true"
+        has_failed = " OR ".join(check.failure for check in table.checks) or "false"
         return self._cursor.rows(
-            f"SELECT {ROW}, {self._key}, {self._version}, {period}, {is_wanted} FROM {BATCH} AS {quote(table.name)}"
-            f" WHERE {' AND '.join(conditions)} ORDER BY 1"
+            f"SELECT {ROW}, {self._key}, {self._version}, {period}, {is_wanted}, {has_failed}"
+            f" FROM {BATCH} AS {quote(table.name)} WHERE {' AND '.join(conditions)} ORDER BY 1"
         )
 
     def _read_stored(self, keys: Mapping[int, str | None]) -> None:
@@ -157,8 +158,10 @@ class KeyedWriter:
 
     def _decide(self, changes: Sequence[KeyedChange], examined: Sequence[Any]) -> None:
         """Go through the changes in their order."""
-        failed = {problem.row: problem for problem in find_failed_rows(self._cursor, self._table, BATCH)}
-        for number, key, version, period, is_wanted in examined:
+        failed = {}
+        if any(has_failed and not changes[number].is_deletion for number, *_, has_failed in examined):
+            failed = {problem.row: problem for problem in find_failed_rows(self._cursor, self._table, BATCH)}
+        for number, key, version, period, is_wanted, _ in examined:
             change = changes[number]
             problems = change.problems
             # Checks come before `where`. Otherwise, a bad row could leave this node and arrive on no other.
@@ -226,10 +229,12 @@ class KeyedWriter:
         keys = self._keys.values()
         replaced = [key.rowid for key in keys if key.winner and key.rowid is not None]
         winners = {key.winner[0] for key in keys if key.winner and key.winner[1].kind == Kind.ROW}
-        if winners and (losers := [number for number in range(count) if number not in winners]):
-            self._cursor.execute(f"DELETE FROM {BATCH} WHERE {ROW} IN (SELECT unnest(CAST(? AS BIGINT[])))", [losers])
-        if replaced or winners:
-            self._replay.exchange_rows(self._table, replaced, BATCH if winners else None)
+        added = None
+        if winners:  # a text with a digit for each change costs less than a statement that removes the others
+            digits = "".join("01"[number in winners] for number in range(count))
+            added = f"(FROM {BATCH} WHERE get_bit('{digits}'::BIT, {ROW}::INT) = 1)"
+        if replaced or added:
+            self._replay.exchange_rows(self._table, replaced, added)
 
     @property
     def _has_key(self) -> str:

@@ -24,6 +24,7 @@ class TablePosition:
     created: str = ""  # the time at which the stream was created
     is_complete: bool = False  # whether the table has been at the end of the stream
     has_gap: bool = False  # whether a gap was accepted, so that the stream could not give the same rows again
+    keep: str = ""  # the setting of the table
     retained_from: str = ""  # the boundary of `keep` up to which key records were dropped
     rejected: Sequence[tuple[int, int]] = ()  # the number of rejected changes from each version on, oldest first
 
@@ -35,7 +36,6 @@ class TablePosition:
         fields = json.loads(stored[-1].digest)
         return TablePosition(**{**fields, "rejected": tuple(map(tuple, fields["rejected"]))})
 
-    def record(self, receipts: Receipts, table: str, version: int) -> None:
-        """Store the position of a table."""
-        receipt = Receipt(STREAM_POSITION.format(table), "position", json.dumps(asdict(self)), replaces=True)
-        receipts.record(receipt, [table], version)
+    def write_receipt(self, table: str) -> Receipt:
+        """Return the receipt that stores this as the position of a table."""
+        return Receipt(STREAM_POSITION.format(table), "position", json.dumps(asdict(self)), replaces=True)

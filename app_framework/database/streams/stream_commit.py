@@ -50,6 +50,7 @@ class TableStep:
     position: TablePosition
     changes: Sequence[KeyedChange] = ()
     dismissals: Sequence[Dismissal] = ()
+    forgets_boundary: bool = False  # whether the stored boundary of `keep` belongs to other rows or another period
 
 
 def read_progress(core: DatabaseCore, cursor: Cursor, table: str) -> TableProgress | None:
@@ -98,27 +99,43 @@ def _apply_step(core: DatabaseCore, replay: Replay, step: TableStep, files: list
         raise UserError(f"`{references[0]}` needs unique values in other columns than the key of {table.name!r}")
     if step.before is None:
         replay.apply(MASTER, Delete(table.name, Condition("true")))
+    if step.forgets_boundary:
         receipts.forget_source(RETAINED_FROM.format(table.name))
     counts = step.before.counts if step.before else RecordCounts()
     position = step.position
-    if step.rules.period:
-        boundaries = receipts.of(RETAINED_FROM.format(table.name))
-        if boundaries and boundaries[-1].digest != position.retained_from:
-            position = replace(position, retained_from=boundaries[-1].digest)
-            records.drop_before(position.retained_from, table.columns[step.rules.period].type)
-            counts = records.count()
+    if first := _find_later_boundary(replay.cursor, step):
+        position = replace(position, retained_from=first)
+        records.drop_before(first, table.columns[step.rules.period].type)
+        counts = records.count()
     writer = KeyedWriter(replay, step.rules, records, counts)
     writer.apply(step.changes, step.dismissals, position.retained_from)
     _check_room(step, counts, writer.counts)
     position = _publish_rejected(core, replay, step, position, writer.counts.rejected)
     version = replay.ledger.version()
-    if step.before is None or position != step.before.position:
-        position.record(receipts, table.name, version)
+    if step.before is None:
+        receipts.record(position.write_receipt(table.name), [table.name], version)
+    elif position != step.before.position:
+        receipts.update(position.write_receipt(table.name), version)
     file = _write_rejected(core, table.name, version, writer.rejected)
     if file is not None:
         files.append(file)
     has_version = table.name in replay.master.effects
     return TableProgress(position, writer.counts, writer.outdated, len(writer.rejected), file, has_version)
+
+
+def _find_later_boundary(cursor: Cursor, step: TableStep) -> str:
+    """Return the first value that `keep` retains if that has advanced; otherwise an empty text.
+
+    It moves back when a clock is corrected, but late messages must not bring back rows whose tombstones are gone.
+    """
+    table = step.rules.table
+    known = step.position.retained_from
+    boundaries = Receipts(cursor).of(RETAINED_FROM.format(table.name)) if step.rules.period else []
+    if not boundaries or (first := boundaries[-1].digest) == known:
+        return ""
+    kind = table.columns[step.rules.period].type.sql
+    is_later = not known or cursor.rows(f"SELECT CAST(? AS {kind}) > CAST(? AS {kind})", [first, known])[0][0]
+    return first if is_later else ""
 
 
 def _check_room(step: TableStep, before: RecordCounts, after: RecordCounts) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Protocol
@@ -13,6 +13,7 @@ from typing_extensions import override
 
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import GRACE_S, TableFeed
+from app_framework.database.model.retention_period import count_retained_values
 from app_framework.database.properties import TableProperties
 from app_framework.database.streams.key_records import KeyRecords, RejectedMessage
 from app_framework.database.streams.keyed_changes import ChangeRules
@@ -55,6 +56,8 @@ class StreamTableFeed(TableFeed):
         self._rules = rules
         self._reading_of_stream = reading
         self._declaration = hash_declaration(rules, declared)
+        self._keep = ", ".join(f"{column}: {period}" for column, period in declared.keep.items())
+        self._keeps_values = any(map(count_retained_values, declared.keep.values()))
         self._changes = ChangeReader(rules.table._of_source, declared.source)
         self._begins = True  # whether the next commit replaces all rows
         self._outdated = 0
@@ -125,15 +128,18 @@ class StreamTableFeed(TableFeed):
 
     def _plan_move(self, end: StreamPosition) -> TableStep:
         before = None if self._begins else self.stored
+        forgets_boundary = False
+        if before is None and self.stored is not None:
+            # A boundary in days follows only from its period, and one in values from the rows.
+            forgets_boundary = self.stored.position.keep != self._keep or self._keeps_values
         if before is None:
             rejected = self.stored.position.rejected if self.stored else ()  # older versions can still be read
             position = TablePosition(self.source.stream, "", secrets.token_hex(8), rejected=rejected)
         else:
             position = before.position
-        position = replace(
-            position, declaration=self._declaration, sequence=end.sequence, time_ns=end.time_ns, created=end.created
-        )
-        return TableStep(self._rules, self.state, self.source.max_tombstones, before, position)
+        position = replace(position, declaration=self._declaration, keep=self._keep, **asdict(end))
+        records_max = self.source.max_tombstones
+        return TableStep(self._rules, self.state, records_max, before, position, forgets_boundary=forgets_boundary)
 
     def note_commit(self, step: TableStep, progress: TableProgress) -> None:
         """Take over the result of a commit."""

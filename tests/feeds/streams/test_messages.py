@@ -172,6 +172,67 @@ def test_tombstones_are_bounded(distribution: DistributionTestHelper, stream: St
     assert read_outcome(node) == Outcome({})
 
 
+@pytest.mark.parametrize("period", ["last 2 values", "last 2 days"])
+def test_keep_drops_old_tombstones_and_ignores_old_messages(
+    distribution: DistributionTestHelper, stream: StreamTester, period: str
+) -> None:
+    node = start(distribution, describe_risk(table={"keep": {"as_of": period}}))
+    for day in range(1, 5):  # the simulated clock begins on 1 January 2026
+        as_of = f"2026-01-0{day}"
+        events = [trade(f"t{day}"), cancel(f"c{day}", 2), trade(f"bad {day}", pnl=[])]
+        stream.publish(SUBJECT, *(event | {"as_of": as_of} for event in events))
+        distribution.settle()
+        if day < 4 and "days" in period:
+            distribution.skip("1d")
+            distribution.restart(node)  # otherwise, the next run would be in an hour
+    distribution.until(lambda: read_status(node)["tombstones"] == 2, "1m")
+    expected = Outcome(dict.fromkeys(["t3", "t4"], (1, "EMEA", 1)), 2)
+    assert read_outcome(node) == expected
+
+    distribution.restart(node)
+    stream.publish(SUBJECT, trade("c2", as_of="2026-01-02"), trade("c3", as_of="2026-01-03"))
+    assert read_outcome(node, fresh=True) == expected
+    assert read_status(node)["tombstones"] == 2
+
+    configure(describe_risk(table={"keep": {"as_of": period.replace("2", "3")}}))
+    distribution.restart(node)
+    distribution.until(lambda: [*read_outcome(node).rows] == ["t2", "t3", "t4"], "1m")
+
+
+@pytest.mark.promise
+def test_only_who_may_write_its_tables_changes_a_stream(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    roles = {"reader": "reader", "outsider": "writer", "desk": "writer", "loader": "writer"}
+    groups = {"desk": ["desk", "loaders"], "loader": ["staff", "loaders"]}
+    tokens = {
+        name: {"token": name * 10, "roles": role, "groups": groups.get(name, ["staff"])} for name, role in roles.items()
+    }
+    security = {
+        "tokens": tokens,
+        "access-rules": [{"path": "/database/tables/trades/**", "groups": ["loaders"]}],
+        "cube-rules": [
+            {"cube": "risk", "groups": ["staff"]},
+            {"cube": "risk", "groups": ["desk"], "where": {"desk": "US"}},
+        ],
+    }
+    declared = {"streams": {"TRADES": {"subjects": ["trades.>"]}}}
+    node = start(
+        distribution, describe_risk() | {"security": security, "nats": declared, "cluster": {"secret": "s" * 32}}
+    )
+
+    def send(name: str) -> list[int]:
+        headers = {"Authorization": f"Bearer {name * 10}"}
+        return [
+            node.client.post(f"/streams/TRADES/messages?subject={SUBJECT}", json={}, headers=headers).status_code,
+            node.client.post("/streams/TRADES/dismiss", json={"first": 1}, headers=headers).status_code,
+            node.client.get("/streams/TRADES/rejected", headers=headers).status_code,
+        ]
+
+    assert [send(name) for name in roles] == [[403, 403, 200], [403, 403, 200], [403, 403, 403], [200, 200, 200]]
+    assert stream.last_sequence == 2
+
+
 def test_another_declaration_reads_the_stream_again_or_is_refused(
     distribution: DistributionTestHelper, stream: StreamTester
 ) -> None:
