@@ -6,11 +6,11 @@ import asyncio
 import json
 import shutil
 import tempfile
-import threading
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, cast
 
+from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework.client.background_loop import run_in
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.jetstream.client import WRITE_TIMEOUT_S
@@ -33,7 +33,7 @@ class RealStreamServer:
         self._server = NatsServer(self._settings, find_binary())
         self._messenger: Messenger | None = None
         self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="stream server", daemon=True)
+        self._thread = DaemonThread(self._loop.run_forever, "stream server", self._stop_loop)
         self._thread.start()
         self.start()
 
@@ -76,24 +76,26 @@ class RealStreamServer:
 
         self._messenger = run_in(self._loop, start())
 
-    def copy_disk(self) -> object:
-        """Return a folder with a copy of all streams."""
+    def copy_stream(self, name: str) -> object:
+        """Return a folder with a copy of a stream."""
         copy = Path(tempfile.mkdtemp(prefix="snapshot-", dir=self._folder))
-        return shutil.copytree(self._store, copy, dirs_exist_ok=True)
+        return shutil.copytree(self._locate(name), copy, dirs_exist_ok=True)
 
-    def restore_disk(self, disk: object, /) -> None:
-        """Replace all streams."""
-        shutil.rmtree(self._store)
-        shutil.copytree(cast("Path", disk), self._store)
+    def restore_stream(self, name: str, stored: object) -> None:
+        """Replace a stream with a copy. The state of the cluster, which is in another stream, stays."""
+        shutil.rmtree(folder := self._locate(name))
+        shutil.copytree(cast("Path", stored), folder)
 
     def close(self) -> None:
         """End the process and the thread."""
         if self.is_running:
             self.kill()
-        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._stop_loop()
         self._thread.join()
         self._loop.close()
 
-    @property
-    def _store(self) -> Path:
-        return self._settings.directory / "store"
+    def _stop_loop(self) -> None:
+        self._loop.call_soon_threadsafe(self._loop.stop)
+
+    def _locate(self, stream: str) -> Path:
+        return self._settings.directory / "store" / STREAM_SERVER / "jetstream" / "APP" / "streams" / stream

@@ -88,13 +88,13 @@ class SimulatedStreamServer:
         self._bus = self._network.bus(STREAM_SERVER)
         self._run(self._update_subscriptions())
 
-    def copy_disk(self) -> object:
-        """Return a copy of all streams."""
-        return copy.deepcopy(self._streams)
+    def copy_stream(self, name: str) -> object:
+        """Return a copy of a stream."""
+        return copy.deepcopy(self._streams[name])
 
-    def restore_disk(self, disk: object, /) -> None:
-        """Replace all streams."""
-        self._streams = copy.deepcopy(cast("dict[str, StoredStream]", disk))
+    def restore_stream(self, name: str, stored: object) -> None:
+        """Replace a stream with a copy."""
+        self._streams[name] = copy.deepcopy(cast("StoredStream", stored))
 
     def close(self) -> None:
         """Do nothing, because the server ends with the event loop."""

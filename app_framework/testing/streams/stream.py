@@ -27,11 +27,11 @@ class StreamServer(Protocol):
     def start(self) -> None:
         """Start the server."""
 
-    def copy_disk(self) -> object:
-        """Return a copy of all streams, while the server is down."""
+    def copy_stream(self, name: str) -> object:
+        """Return a copy of a stream, while the server is down."""
 
-    def restore_disk(self, disk: object, /) -> None:
-        """Replace all streams, while the server is down."""
+    def restore_stream(self, name: str, stored: object) -> None:
+        """Replace a stream with a copy, while the server is down."""
 
     def close(self) -> None:
         """End the server, and release what it has."""
@@ -95,16 +95,16 @@ class StreamTester:
             self._server.start()
 
     def snapshot(self) -> object:
-        """Restart the server, and return a copy of its disk for `restore`."""
+        """Restart the server, and return a copy of the stream for `restore`."""
         self.kill_server()
-        copy = self._server.copy_disk()
+        copy = self._server.copy_stream(self.name)
         self.start_server()
         return copy
 
     def restore(self, snapshot: object) -> None:
-        """Restart the server with an earlier disk."""
+        """Restart the server with an earlier state of the stream."""
         self.kill_server()
-        self._server.restore_disk(snapshot)
+        self._server.restore_stream(self.name, snapshot)
         self.start_server()
 
     def _create(self) -> None:

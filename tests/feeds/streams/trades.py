@@ -85,7 +85,10 @@ def read_outcome(node: ApplicationNode, cube: str = "risk", **more: object) -> O
     query = {"measures": ["versions", "sizes"], "levels": ["trade_id", "desk"], **more}
     response = node.client.post(f"/cubes/{cube}/query", json=query)
     assert response.is_success, response.text
-    body = response.json()
+    return parse_outcome(response.json())
+
+
+def parse_outcome(body: Mapping[str, Any]) -> Outcome:
     rows = {id_: (version, desk, size) for id_, desk, version, size in body["rows"]}
     assert len(rows) == len(body["rows"]), "a trade is counted twice"
     warnings = body.get("missing", [])
