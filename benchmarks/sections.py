@@ -30,6 +30,7 @@ from benchmarks.ingest import ingestion
 from benchmarks.live.commits import compare_commits
 from benchmarks.live.dashboards import compare_dashboards
 from benchmarks.live.days import growth_with_days
+from benchmarks.live.streams import compare_streams
 from benchmarks.live.table_size import compare_corrections, compare_sizes, compare_small_actions
 from benchmarks.loading import lake_tables, sample_data
 from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
@@ -299,6 +300,7 @@ undocumented call of libpq.""",
             "lakes": Comparison(lambda _: lake_tables()),
             "ingest": Comparison(ingestion),
             "relational": Comparison(lambda ground: relational_copy(ground.cache), 60),
+            "streams": Comparison(lambda _: compare_streams(), 60),
             "readers": Experiment(readers_and_writer),
         },
     ),
