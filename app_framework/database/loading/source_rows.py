@@ -205,6 +205,13 @@ def trim_source_columns(table: Table, select: str, cursor: Cursor) -> str:
     return f"SELECT * REPLACE ({values}) FROM ({select})" if trimmed else select
 
 
+def number_source_rows(table: Table, select: str) -> str:
+    """Return a query with the `row-column` of a source, if it has one."""
+    if table.source is None or not table.source.row_column:
+        return select
+    return f"SELECT *, row_number() OVER () AS {quote(table.source.row_column)} FROM ({select})"
+
+
 def write_trimmed(text: str) -> str:
     """Return the SQL of a text without the spaces around it. A text of spaces becomes a missing value."""
     return f"nullif(trim({text}), '')"
