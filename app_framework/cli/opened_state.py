@@ -26,6 +26,8 @@ from app_framework.inference.files.file_groups import DataFile, columns_of
 from app_framework.inference.files.known_tables import EarlierNames, KnownTable
 from app_framework.inference.opened.model_file import EntryKey, ModelFile, ModelFileError
 from app_framework.olap import Manager
+from app_framework.security import Authenticator
+from app_framework.studio.cube_review import CubeReview
 from app_framework.studio.cube_warnings import CubeWarnings
 from app_framework.studio.stored_model import StoredModel
 
@@ -63,20 +65,24 @@ class OpenedState:
             except ModelFileError as error:
                 self.failure = str(error)
 
-    def open_tables(self, names: Sequence[str], choices: Sequence[FileChoice]) -> OpenedTables:
+    def open_tables(
+        self, names: Sequence[str], choices: Sequence[FileChoice], skipped: Sequence[str] = ()
+    ) -> OpenedTables:
         """Return the tables of the files, with the names that the views and the corrections know.
 
         Raises:
             FileRefusedError: there is no such file, or none that can be read.
         """
-        opened = open_tables(names, choices, [*self._list_known_tables()])
+        opened = open_tables(names, choices, [*self._list_known_tables()], skipped)
         cubes = Counter(cube for cube in self.list_view_cubes() if cube != "*")
         if cubes and not self.entries:  # earlier releases have stored only views, for a cube named after its table
             ((cube, _),) = cubes.most_common(1)
             files = (file for group in opened.files.groups.values() for file in group)
             first = next((file for file in files if table_name(file.name) == cube), None)
             if first is not None and cube not in opened.files.tables:
-                opened = open_tables(names, choices, [KnownTable(cube, first.format, frozenset(), (), first.path)])
+                opened = open_tables(
+                    names, choices, [KnownTable(cube, first.format, frozenset(), (), first.path)], skipped
+                )
             self.entries["cube",] = cube
             if cube in opened.files.tables:
                 self.entries["guessed_main_table",] = cube
@@ -163,8 +169,8 @@ class OpenedState:
         return None
 
 
-def restoring_configuration(state: OpenedState) -> type:
-    """Return the configuration that gives the node of `af open` the earlier work."""
+def restoring_configuration(state: OpenedState, accepted: Sequence[str] = ()) -> type:
+    """Return the configuration that gives the node of `af open` the earlier work, and the `accepted` ids."""
 
     @configuration
     class EarlierWork:
@@ -178,12 +184,25 @@ def restoring_configuration(state: OpenedState) -> type:
             state.move_aside()  # only now, so that a start that fails leaves the work in place
             model = StoredModel(inferred, database, opened, state.model)
             await model.restore(state.entries, manager, state.failure)
+            model.accept(accepted)
             return model
 
         @bean
         def cube_warnings(self, database: Database, opened: OpenedTables) -> CubeWarnings:
             """The warnings for the summary and for the pages."""
             return CubeWarnings(database, opened.files, {})
+
+        @bean
+        def cube_review(
+            self,
+            warnings: CubeWarnings,
+            database: Database,
+            manager: Manager,
+            model: StoredModel,
+            login: Authenticator | None,
+        ) -> CubeReview:
+            """Stops the cube while a question is open, and keeps currencies apart."""
+            return CubeReview(warnings, database, manager, model, has_login=login is not None)
 
     return EarlierWork
 

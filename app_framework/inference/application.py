@@ -87,6 +87,7 @@ async def infer_with_declarations(
             name for reference in declared if reference.source == table.name for name in reference.source_columns
         )
         roles = TableRoles.of(reader, profile_table(reader, hide_file_column(table, database.tables[table.name])))
+        roles = replace(roles, row_column=table.source.row_column if table.source else "")
         roles = roles.with_percentages(find_percentages(table, roles.profile))
         zoned = (name for name, column in roles.profile.columns.items() if column.type.family == "zoned")
         roles = replace(roles, zones={name: known.zones.get(name, "UTC") for name in zoned})

@@ -12,17 +12,25 @@ from app_framework._internal.text.progress import progress
 from app_framework.boot import ApplicationContext, Availability, Environment, bean, configuration
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database
+from app_framework.database.files.formats import LAKES
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import ColumnProperties, DatabaseProperties
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
+from app_framework.inference.column_words import BALANCES, has_word, split_name
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.exponents import DUMPED_NULL, choose_number_types, has_dumped_nulls
+from app_framework.inference.field_names import choose_heading
 from app_framework.inference.files.data_files import OpenedTables
+from app_framework.inference.files.file_level import hide_file_column
 from app_framework.inference.files.known_tables import NO_NAMES
 from app_framework.inference.files.saved_files import find_saved_files
+from app_framework.inference.opened.column_types import ConvertingReader
 from app_framework.inference.opened.opened_files import OpenedFiles
-from app_framework.inference.profile import Reader
+from app_framework.inference.profile import Reader, profile_table
+from app_framework.inference.roles import find_roles
 from app_framework.olap.model.definition import CubeDefinition
+
+_SHORT_BALANCES = (("total",), ("closing",), ("ending",), ("cash",))
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +67,7 @@ class InferenceConfiguration:
         context: ApplicationContext,
         files: OpenedFiles,
     ) -> AsyncIterator[LoadedFiles]:
-        """The files. If columns need a type, they are loaded again with it, as a saved application will load them."""
+        """The files. If they need types or row numbers, they are loaded again, as a saved application will."""
         load = partial(asynccontextmanager(DatabaseAutoConfiguration().database), selection=files)
         async with load(properties, clock, environment, availability, context, [], [], []) as database:
             typed = await database.submit_job(
@@ -99,7 +107,7 @@ class InferenceConfiguration:
 
 
 def _add_types(reader: Reader, database: Database, properties: DatabaseProperties) -> DatabaseProperties | None:
-    """Return the properties with which numbers and dates are not read as text; None if none were."""
+    """Return the properties with which no numbers are text, and balances have an order; None if nothing changes."""
     typed = {}
     for table in properties.declared():
         declared = properties.tables[table.name]
@@ -108,6 +116,10 @@ def _add_types(reader: Reader, database: Database, properties: DatabasePropertie
         if declared.source is not None and has_dumped_nulls(reader, table, columns):
             words = (DUMPED_NULL,)
             source = declared.source.model_copy(update={"null_words": words})
+            declared = typed[table.name] = declared.model_copy(update={"source": source})
+        if declared.source is not None and _needs_row_numbers(reader, database, table):
+            name = choose_heading("opened_row", database.tables[table.name].columns)
+            source = declared.source.model_copy(update={"row_column": name})
             declared = typed[table.name] = declared.model_copy(update={"source": source})
         if types := choose_number_types(reader, table, columns, words):
             retyped = {}
@@ -120,3 +132,16 @@ def _add_types(reader: Reader, database: Database, properties: DatabasePropertie
                 )
             typed[table.name] = declared.model_copy(update={"columns": declared.columns | retyped})
     return properties.model_copy(update={"tables": properties.tables | typed}) if typed else None
+
+
+def _needs_row_numbers(reader: Reader, database: Database, table: Table) -> bool:
+    """Return whether only the order of its rows tells the closing value of a column that is named like a balance."""
+    schema = hide_file_column(table, database.tables[table.name])
+    numbers = (split_name(name) for name, column in schema.columns.items() if column.type.numeric)
+    if not any(has_word(words, BALANCES) or words in _SHORT_BALANCES for words in numbers):
+        return False
+    if table.source is None or table.source.row_column or table.source.format in LAKES:
+        return False
+    reader = ConvertingReader(reader, {}, database)
+    roles = find_roles(reader, profile_table(reader, schema))
+    return any(role.closing and role.closing.needs_row_numbers for role in roles.values())

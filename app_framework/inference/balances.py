@@ -1,8 +1,9 @@
-"""Finds running balances: columns that equal their previous value plus another column. Their sums mean nothing."""
+"""Finds running balances: columns that equal their previous value plus one or two others. Their sums mean nothing."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from itertools import combinations, pairwise
 from math import isfinite
 
@@ -13,6 +14,8 @@ ROWS_READ = 500
 NUMBERS_MAX = 24
 ACCOUNTS_MAX = 3
 """The most columns of numbers that are compared, and the most columns that are tried as the account of a row."""
+SUMMANDS_MAX = 12
+"""The most columns of numbers of which any two are tried together."""
 STEPS_MIN = 4
 MISFITS_MAX = 0.2
 """The share of the steps that may not fit, as where another file or another account begins."""
@@ -22,9 +25,24 @@ Steps = Sequence[tuple[int, int]]
 """The places of rows that follow each other."""
 
 
+@dataclass(frozen=True, slots=True)
+class Balance:
+    """A running balance."""
+
+    column: ColumnProfile
+    summands: tuple[ColumnProfile, ...]
+    sign: int  # with which a second summand is added to the first
+
+    @property
+    def movement(self) -> str:
+        """The SQL of the number by which it moves in a row, up or down."""
+        operator = " + " if self.sign > 0 else " - "
+        return operator.join(f"coalesce(CAST({quote(column.name)} AS DOUBLE), 0)" for column in self.summands)
+
+
 def find_balances(
     reader: Reader, table: TableProfile, candidates: Sequence[ColumnProfile], accounts: Sequence[ColumnProfile]
-) -> Iterator[ColumnProfile]:
+) -> Iterator[Balance]:
     """Yield the running balances among some columns, in either order of the rows, also for each of the `accounts`."""
     others = (column for column in table.columns.values() if column.is_number and column not in candidates)
     numbers = [*candidates, *others][:NUMBERS_MAX]
@@ -44,10 +62,15 @@ def find_balances(
         orders += [[*pairwise(places)], *(_list_steps(own, places) for own in owners)]
     movements = [*_list_movements(values[: len(numbers)])]
     for place, column in enumerate(numbers[: len(candidates)]):
-        amounts = [own for sources, own in movements if place not in sources]
-        filled = ([(a, b) for a, b in steps if None not in (rows[a][place], rows[b][place])] for steps in orders)
-        if any(_is_running(values[place], own, steps) for steps in filled for own in amounts):
-            yield column
+        filled = [[(a, b) for a, b in steps if None not in (rows[a][place], rows[b][place])] for steps in orders]
+        fitting = [
+            (count, Balance(column, tuple(numbers[source] for source in sources), sign))
+            for sources, sign, amounts in movements
+            if place not in sources
+            if (count := max(_count_fitting_steps(values[place], amounts, steps) for steps in filled))
+        ]
+        if fitting:  # a rare fee is a summand, too
+            yield max(fitting, key=lambda found: found[0])[1]
 
 
 def _write_seconds(column: ColumnProfile) -> str:
@@ -78,18 +101,19 @@ def _list_steps(accounts: Sequence[object], places: Sequence[int]) -> Steps:
     return steps
 
 
-def _list_movements(columns: Sequence[Numbers]) -> Iterator[tuple[tuple[int, ...], Numbers]]:
-    """Yield each column with its place, and then the pairs of which a row has one, as it has a debit or a credit."""
-    yield from (((place,), column) for place, column in enumerate(columns))
-    sparse = [place for place, column in enumerate(columns) if 0.0 in column]
-    for pair in combinations(sparse, 2):
+def _list_movements(columns: Sequence[Numbers]) -> Iterator[tuple[tuple[int, ...], int, Numbers]]:
+    """Yield each column, and then the sums and differences of two, each with its places and the sign of the second."""
+    yield from (((place,), 1, column) for place, column in enumerate(columns))
+    for pair in combinations(range(len(columns)), 2):
         cells = [*zip(columns[pair[0]], columns[pair[1]], strict=True)]
-        if not any(one and other for one, other in cells):
-            yield pair, [one + other for one, other in cells]
+        if not any(one and other for one, other in cells):  # a row has a debit or a credit
+            yield pair, 1, [one + other for one, other in cells]
+        elif pair[1] < SUMMANDS_MAX:
+            yield from ((pair, sign, [one + sign * other for one, other in cells]) for sign in (1, -1))
 
 
-def _is_running(balances: Numbers, amounts: Numbers, steps: Steps) -> bool:
-    """Return whether the balances move by the amounts. The sign may be that of a debit, or stand in another column."""
+def _count_fitting_steps(balances: Numbers, amounts: Numbers, steps: Steps) -> int:
+    """Return how often the balances move by the amounts; 0 unless they mostly do. Any sign may be that of a debit."""
     for side in (1, 0):  # with the newest row first, the earlier row has the amount of a step
         fitting = []
         misfits = 0
@@ -105,5 +129,5 @@ def _is_running(balances: Numbers, amounts: Numbers, steps: Steps) -> bool:
         # Any column that counts the rows moves by a constant, and any two flags by 1.
         is_varied = len(fitting) >= STEPS_MIN and len({*fitting}) > 1
         if is_varied and misfits <= MISFITS_MAX * (misfits + len(fitting)):
-            return True
-    return False
+            return len(fitting)
+    return 0

@@ -67,6 +67,7 @@ class _ColumnAdder:
         )
         self._levels = {body.get("column"): (name, body) for name, body in levels}
         self._measures = {body.get("sum", body.get("avg")): name for name, body in reversed(cube.measures.items())}
+        self._measures |= {text: name for name, text in cube._balances.items()}
         # The dimension for each heading. That of a referenced table exists already if the table has texts.
         self._dimensions = {
             caption(table.title): caption(table.title)

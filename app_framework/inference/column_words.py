@@ -65,6 +65,10 @@ TOTALS = (
     )
 )
 """Words of numbers that can be added up."""
+STOCKS = _split_words("stock stocks inventory onhand hand headcount bestand lagerbestand inventario existencias")
+"""Words of numbers of things that exist on a day. They are not added up over time."""
+BALANCES = STOCKS | _split_words("balance bal saldo solde kontostand")
+"""The same, with the words for money."""
 RATES = _split_words(
     "price rate ratio pct percent percentage share avg average mean median min max std index score rating grade temp"
     " temperature lat latitude lon lng long longitude alt altitude elevation age speed pressure humidity humid height"

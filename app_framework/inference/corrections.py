@@ -35,10 +35,13 @@ class FieldSettings:
 
 def list_fields(cube: InferredCube) -> dict[Path, FieldSettings]:
     """Return the fields of a cube as it was inferred, by their places in its document."""
-    return {
-        path: FieldSettings(body.get("caption", path[-1]), body.get("visible", True), _find_aggregation(body))
-        for path, body in _walk_fields(cube)
-    }
+    fields = {}
+    for path, body in _walk_fields(cube):
+        settings = FieldSettings(body.get("caption", path[-1]), body.get("visible", True), _find_aggregation(body))
+        if path[-1] in cube._balances and body.get("closing") in cube._parts:
+            settings = replace(settings, aggregation="closing", level=body["level"], per=body.get("per", [None])[0])
+        fields[path] = settings
+    return fields
 
 
 def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -> InferredCube:
@@ -57,7 +60,7 @@ def correct_cube(inferred: InferredCube, fields: Mapping[Path, FieldSettings]) -
         if wanted.caption != before[path].caption:
             body["caption"] = wanted.caption
             _rename_headings(cube, path, before[path].caption, wanted.caption)
-        if wanted.aggregation != before[path].aggregation:
+        if replace(before[path], caption=wanted.caption, visible=wanted.visible) != wanted:
             body = _change_aggregation(cube, path[-1], str(before[path].aggregation), wanted)  # noqa: PLW2901
             cube.reasons[path] = REASON
         if not wanted.visible or not before[path].visible:
@@ -79,7 +82,7 @@ def _find_aggregation(body: Mapping[str, Any]) -> str | None:
 
 def _walk_fields(cube: InferredCube) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the declaration of each field with its place. A date and a tree are one field each."""
-    yield from ((("measures", name), body) for name, body in cube.measures.items())
+    yield from ((("measures", name), body) for name, body in cube.measures.items() if name not in cube._parts)
     aliased = {name for names in cube._aliases.values() for name in names}
     for name, dimension in cube.dimensions.items():
         hierarchies = list_hierarchies(dimension).values()
@@ -123,7 +126,7 @@ def _rename_headings(cube: InferredCube, path: Path, before: str, after: str) ->
 
 def _change_aggregation(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:
     """Give a measure another aggregation, and return its new declaration."""
-    column = cube.measures[name][before]
+    column = cube._balances[name] if before == "closing" else cube.measures[name][before]
     pattern = cube.measures[name].get("format", "")
     body: dict[str, Any] = {str(wanted.aggregation): column}
     if wanted.aggregation == "closing":

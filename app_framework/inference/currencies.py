@@ -43,6 +43,7 @@ class MixedCurrencies:
     codes: Sequence[str]
     amounts: Sequence[str]  # those that are in these by their names or their roles
     further: Sequence[str]  # the other summed numbers without a currency of their own
+    path: tuple[str, ...] = ()  # the references that lead to the table of the column
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +52,7 @@ class JoinedColumns:
 
     rows: str  # the SQL of its rows that the cube reaches
     columns: Collection[ColumnProfile]
+    path: tuple[str, ...] = ()  # the references that lead to it
 
 
 def find_mixed_currencies(
@@ -68,28 +70,30 @@ def find_mixed_currencies(
     currencies = [*_list_currencies(reader, JoinedColumns(quote(table), [role.column for role in roles]))]
     if not currencies:
         currencies = [found for other in joined for found in _list_currencies(reader, other)]
-    named = {column.name: _list_namesakes(column, numbers) for column, _ in currencies}
+    named = {column.name: _list_namesakes(column, numbers) for column, _, _ in currencies}
     of_others = {name for names in named.values() for name in names}
     money = [name for name in _list_money(numbers) if name not in of_others]
     unnamed = [role for role in sums if not _SIGN.search(role.column.label)]
     summed_money = [name for name in _list_money([*numbers, *unnamed]) if name not in of_others]
     unclaimed = [role.column.name for role in unnamed if role.column.name in summed_money]
     mixed = []
-    for column, codes in currencies:
+    for column, codes, path in currencies:
         amounts = named[column.name] or money
         # A column of currencies without namesakes is that of all other amounts.
         is_only_choice = not named[column.name] or all(named.values())
         further = [name for name in unclaimed if is_only_choice and name not in amounts]
         if len(codes) > 1 and (amounts or further):
-            mixed.append(MixedCurrencies(column.name, codes, amounts, further))
+            mixed.append(MixedCurrencies(column.name, codes, amounts, further, path))
     return mixed
 
 
-def _list_currencies(reader: Reader, table: JoinedColumns) -> Iterator[tuple[ColumnProfile, list[str]]]:
+def _list_currencies(
+    reader: Reader, table: JoinedColumns
+) -> Iterator[tuple[ColumnProfile, list[str], tuple[str, ...]]]:
     for column in table.columns:
         is_short = column.distinct <= 2 * len(CURRENCIES) and column.length - column.spaces < 4
         if column.kind == "text" and is_short and (codes := _read_codes(reader, table.rows, column)):
-            yield column, codes
+            yield column, codes, table.path
 
 
 def _read_codes(reader: Reader, rows: str, column: ColumnProfile) -> list[str]:
@@ -130,8 +134,10 @@ def _list_money(numbers: Sequence[ColumnRole]) -> list[str]:
     for role in numbers:
         column = role.column
         is_price = has_word(column.words, w.AMOUNTS | w.PRICES)
-        is_quantity = has_word(column.words, w.QUANTITIES) or "count" in column.words
-        is_balance = role.reason == RUNNING_BALANCE and has_word(column.words, w.TOTALS)
+        is_quantity = (
+            has_word(column.words, w.QUANTITIES) or "count" in column.words or has_word(column.words[-1:], w.STOCKS)
+        )
+        is_balance = role.reason == RUNNING_BALANCE and has_word(column.words, w.TOTALS | w.BALANCES)
         if is_quantity or _names_currency(column) or (role.role is Use.MEAN and not (is_price or is_balance)):
             continue
         is_count = column.kind == "integer" and w.is_count(column.words) and not is_price

@@ -61,6 +61,8 @@ class InferredCube:
     _base: str = ""  # its base table, if the user has chosen another one
     _has_trends: bool = True  # false if none of its dates is the main one
     _mixed: frozenset[str] = frozenset()  # the expressions of the amounts that have several currencies
+    _balances: dict[str, str] = field(default_factory=dict)  # the expression of each inferred closing value, by name
+    _parts: set[str] = field(default_factory=set)  # the hidden measures from which these are computed
 
     @property
     def definition(self) -> CubeDefinition:
@@ -85,6 +87,7 @@ class TableRoles:
     roles: Mapping[str, ColumnRole]
     whole_dates: Sequence[ColumnRole] = ()  # the dates that are levels under their own names, beside their parts
     zones: Mapping[str, str] = field(default_factory=dict)  # of the timestamps that are not in the zone of the cube
+    row_column: str = ""  # the column that numbers the rows of its files, if it has one
 
     @classmethod
     def of(cls, reader: Reader, profile: TableProfile) -> TableRoles:
@@ -232,7 +235,7 @@ def lead_with_amount(cube: InferredCube) -> InferredCube:
     A sum of several currencies means nothing, so it never leads.
     """
     for name, body in cube.measures.items():
-        summed = cube.measures.get(body.get("closing", ""), body).get("sum")
+        summed = cube.measures.get(body.get("closing", ""), body).get("sum", cube._balances.get(name))
         if body.keys() & {"sum", "closing"} and body.get("visible", True) and summed not in cube._mixed:
             return replace(cube, measures={name: body, **cube.measures})
     return cube
@@ -430,7 +433,7 @@ class _Builder:
         return _Dimension(caption(name), document, reason, Use.LEVEL, 0)
 
     def add_measures(self, mixed: Collection[str]) -> None:
-        """Add the number of rows, then an amount and a mean, then all others. `mixed` columns are not that amount."""
+        """Add the number of rows, an amount of the `mixed` columns, another amount, two means, and all others."""
         is_taken = any(
             _write_caption(column_role.column).casefold() == "rows" for column_role in self._base.roles.values()
         )
@@ -442,20 +445,23 @@ class _Builder:
         means = sorted(
             self._base.having(Use.MEAN), key=lambda column_role: 2 * column_role.column.filled < column_role.column.rows
         )
-        first = [*[role for role in sums if role.column.name not in mixed][:1], *means[:2]]
+        of_currencies = [role for role in sums if role.column.name in mixed][:1]
+        closings = {role.column.name: found for role in means if (found := self._find_closing_levels(role))}
+        balances = [role for role in means if role.column.name in closings]
+        amounts = [*of_currencies, *[role for role in sums if role.column.name not in mixed][:1], *balances]
+        first = [*amounts, *[role for role in means if role not in balances][:2]]
         for column_role in [*first, *(role for role in self._base.having(Use.SUM, Use.MEAN) if role not in first)]:
             column = column_role.column
             text = _write_caption(column_role.column)
-            if column_role.role is Use.SUM:
+            if column.name in closings:
+                self._add_closing(column_role, *closings[column.name])
+            elif column_role.role is Use.SUM:
                 document = {"sum": column_text(column.name), "caption": text, "format": _format(column_role)}
                 self._measure(self.names.name_column(column.name), document, column_role.reason)
             else:
-                document = {
-                    "avg": column_text(column.name),
-                    "caption": f"Average {'of ' * _is_average(column)}{_write_inner_caption(column)}",
-                    "format": _format(column_role),
-                }
-                self._measure(self._name(f"avg_{column.name}"), document, column_role.reason)
+                self._add_average(column_role, column_role.reason)
+        for column_role in balances:
+            self._add_average(column_role, "the average of its rows")
         for column_role in self._base.having(Use.ID):
             column = column_role.column
             if not column.is_unique:
@@ -469,6 +475,68 @@ class _Builder:
                     "caption": f"Average {_write_inner_caption(role.column)}",
                 }
                 self._measure(self._name(f"avg_{role.column.name}"), {**hidden, "visible": False}, role.reason)
+
+    def _add_average(self, role: ColumnRole, reason: str) -> None:
+        column = role.column
+        text = f"Average {'of ' * _is_average(column)}{_write_inner_caption(column)}"
+        document = {"avg": column_text(column.name), "caption": text, "format": _format(role)}
+        self._measure(self._name(f"avg_{column.name}"), document, reason)
+
+    def _find_closing_levels(self, role: ColumnRole) -> tuple[str, list[str]] | None:
+        """Return the levels with the date and the accounts of a balance; None if its last rows are unknown."""
+        closing = role.closing
+        if closing is None or (closing.needs_row_numbers and not self._base.row_column):
+            return None
+        dates = {}
+        columns: dict[str, str] = {}
+        for dimension in self.cube.dimensions.values():
+            for hierarchy in dimension.get("hierarchies", {"": dimension}).values():
+                if "date" in hierarchy:
+                    periods = [name for name, part in hierarchy["levels"].items() if part in STANDARD]
+                    dates[hierarchy["date"]] = periods[-1] if periods else ""
+                else:
+                    columns |= {body.get("column"): name for name, body in hierarchy["levels"].items()}
+        date = dates.get(self._write_date(closing.date), "")
+        accounts = [columns.get(column_text(name), "") for name in closing.accounts]
+        return (date, accounts) if date and all(accounts) else None
+
+    def _add_closing(self, role: ColumnRole, date: str, accounts: list[str]) -> None:
+        """Add the closing value of a balance, and the hidden measures with its value on a day."""
+        assert role.closing is not None
+        column = role.column
+        value = column_text(column.name)
+        name = self.names.name_column(column.name)
+
+        def add_part(suffix: str, document: dict[str, Any], reason: str) -> str:
+            part = self._name(f"{name}_{suffix}")
+            self._measure(part, {**document, "visible": False}, reason)
+            self.cube._parts.add(part)
+            return part
+
+        if role.closing.order:
+            # A row that is written later has no number.
+            place = f"{'-' if role.closing.order == 'first row' else ''}{quote(self._base.row_column)}"
+            by = (
+                f"coalesce({place}, {2**62})" if role.closing.needs_row_numbers else self._write_date(role.closing.date)
+            )
+            daily = add_part("last", {"last": value, "by": by}, "the last row of a day")
+            if accounts:
+                daily = add_part("sum", {"per": accounts, "of": daily, "aggregate": "sum"}, "that of each account")
+        else:
+            daily = add_part("sum", {"sum": value}, "a day has one row for each account")
+        is_named = column.words[:1] in (("closing",), ("ending",))
+        document = {
+            "closing": daily,
+            "level": date,
+            **({"per": [*accounts]} if accounts else {}),
+            "caption": _write_caption(column) if is_named else f"Closing {_write_inner_caption(column)}",
+            "format": "#,##0" if column.kind == "integer" else "#,##0.00",
+        }
+        self._measure(name, document, "a balance or a stock, which is not added up over time")
+        self.cube._balances[name] = value
+
+    def _write_date(self, column: str) -> str:
+        return self._base.write_date(self._base.roles[column], column_text(column))
 
     def add_vector(self, column: ColumnProfile) -> None:
         """Add the sum of a column of vectors. It is hidden, because people look at its statistics."""

@@ -13,6 +13,7 @@ from types import MappingProxyType
 from app_framework.database.model.quoting import quote
 from app_framework.inference import column_words as w
 from app_framework.inference.balances import find_balances
+from app_framework.inference.closings import Closing, find_running_closing, find_stock_closing
 from app_framework.inference.column_words import has_word
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile, sample
 
@@ -39,6 +40,7 @@ class ColumnRole:
     reason: str
     part: str = ""  # the part of a date: year, month, …, `clock` for numbers such as 1530, `time` for times
     is_averaged: bool = False  # whether it also has a hidden average, whose name earlier releases inferred
+    closing: Closing | None = None  # for a balance or a stock, the rows that have its closing value
 
 
 LEVEL_MEMBERS_MAX = 1_000
@@ -88,8 +90,21 @@ def find_roles(reader: Reader, table: TableProfile) -> dict[str, ColumnRole]:
     accounts = [
         role.column for role in roles.values() if role.role in (Use.LEVEL, Use.ID) and not role.column.is_unique
     ]
-    balances = find_balances(reader, table, summable, accounts)
-    return roles | {column.name: ColumnRole(column, Use.MEAN, RUNNING_BALANCE) for column in balances}
+    levels = [role.column for role in roles.values() if role.role in (Use.LEVEL, Use.ID)]
+    # A stock level is no rate, although a sea level is.
+    stocks = [role.column for role in roles.values() if role.role is Use.MEAN and _is_stock_level(role.column)]
+    balances = {found.column.name: found for found in find_balances(reader, table, [*summable, *stocks], accounts)}
+    for column in (*summable, *stocks):
+        balance = balances.get(column.name)
+        closing = balance and find_running_closing(reader, table, balance, levels)
+        closing = closing or find_stock_closing(reader, table, column, levels)
+        if balance or closing:
+            roles[column.name] = ColumnRole(column, Use.MEAN, RUNNING_BALANCE, closing=closing)
+    return roles
+
+
+def _is_stock_level(column: ColumnProfile) -> bool:
+    return column.words[-1:] == ("level",) and has_word(column.words, w.STOCKS) and not w.is_statistic(column.label)
 
 
 def _choose_role(column: ColumnProfile, table: TableProfile, *, is_first: bool) -> ColumnRole:
@@ -197,7 +212,7 @@ def _detect_code(column: ColumnProfile, table: TableProfile, *, is_first: bool) 
     is_index = is_unnamed and (column.is_unique if words == ("x",) else True)
     if is_first and (is_index or (column.is_unique and high - low + 1 == column.rows)):
         return ColumnRole(column, Use.OMITTED, "numbers the rows")
-    if is_amount or has_word(words, w.RATES) or w.is_statistic(column.label):
+    if is_amount or has_word(words, w.RATES | w.STOCKS) or w.is_statistic(column.label):
         return None
     if last and w.singular(last) == w.singular(table.name.lower()):
         return ColumnRole(column, Use.ID, f"named like the table, it identifies a {last}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError
 from app_framework.errors import near_matches
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, build_application
@@ -37,20 +37,6 @@ def change_references(
             new = replace(new, name="_".join((*new.source_columns, new.name)).replace(" ", "_"))
         remaining.append(FoundReference(new, None))
     return remaining
-
-
-async def declare_references(database: Database, references: Sequence[FoundReference]) -> None:
-    """Give a database these references, and no others.
-
-    Raises:
-        ModelError: the rows do not allow one of them; nothing was changed.
-    """
-    core = core_of(database)
-    wanted = [link.reference for link in references]
-    dropped = [reference for reference in database.references if reference not in wanted]
-    added = [reference for reference in wanted if reference not in database.references]
-    if added or dropped:
-        await core.submit_commit_job(lambda cursor: core.add_references(cursor, added, dropped)).wait()
 
 
 async def restructure(

@@ -33,6 +33,8 @@ class Inputs:
     keys: Mapping[str, Sequence[str]]
     references: Sequence[str]
     settings: Sequence[str]
+    skipped: Sequence[str] = ()
+    accepted: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,8 +60,12 @@ def prepare_tables(inputs: Inputs, folder: Path) -> InputTables:
         raise UserError("Several data frames need names, as in open_cube(trades=trades, books=books).")
     if inputs.settings and not files:
         raise UserError("`settings` describe files, but only data frames are opened. Remove them.")
+    if inputs.skipped and not files:
+        raise UserError("`skip` names files, but only data frames are opened. Remove it.")
     frames += inputs.frames.items()
-    found = InputTables(open_tables(files, read_settings(inputs.settings)) if files else OpenedTables([], {}))
+    found = InputTables(
+        open_tables(files, read_settings(inputs.settings), (), inputs.skipped) if files else OpenedTables([], {})
+    )
     tables = found.opened.tables
     _check_names([*(table.name for table in tables), *(name for name, _ in frames)], inputs.keys)
     for name, frame in frames:

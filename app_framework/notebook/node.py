@@ -17,30 +17,36 @@ from starlette.middleware import Middleware
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework.boot import Application, ApplicationContext, bean, configuration
-from app_framework.cli.opened_files import explaining_configuration, summary, write_configuration
+from app_framework.cli.opened_files import (
+    describe_unused_answers,
+    explaining_configuration,
+    summary,
+    write_configuration,
+)
 from app_framework.client import connect
 from app_framework.client.background_loop import run_in
 from app_framework.database import Database
 from app_framework.errors import UserError
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.autoconfigure import FrameDeclarations, InferenceConfiguration
+from app_framework.inference.opened.questions import OPTIONS, write_questions
 from app_framework.notebook.inputs import UNNAMED, Inputs, InputTables, prepare_tables
 from app_framework.notebook.pages import NotebookPages
 from app_framework.notebook.saved_rows import ModelWithRows
 from app_framework.olap import Cube, Manager
+from app_framework.studio.cube_review import CubeReview
 from app_framework.studio.cube_warnings import CubeWarnings
 from app_framework.studio.opened_model import OpenedModel
 from app_framework.web.app import Routes
 
 T = TypeVar("T")
-_OPTIONS = re.compile(r"""(?: ?--set (?:'[^']*'|"'"|[^\s'])+)+""")
 
 
 class NotebookNode:
     """A running node with its temporary files and its client.
 
     Raises:
-        UserError: the inputs cannot be opened. Nothing is left behind.
+        UserError: the inputs cannot be opened, or a question about them is open. Nothing is left behind.
     """
 
     def __init__(self, inputs: Inputs) -> None:
@@ -53,7 +59,9 @@ class NotebookNode:
             self.views = folder / "views.json"
             config = write_configuration(tables.opened.tables, folder, 0, self.views, inputs.references)
             # Without the variables of the process, no setting of another application can open this node to the network.
-            context = Application("application", _list_sources(tables, self.pages)).context(config=config, environ={})
+            context = Application("application", _list_sources(tables, self.pages, inputs.accepted)).context(
+                config=config, environ={}
+            )
             self._thread = _NodeThread(context)
             stack.callback(self._thread.close)
             self._thread.start()
@@ -64,12 +72,21 @@ class NotebookNode:
             self.client = stack.enter_context(connect(self.url, failover=False))
             self.model.application.cube.omitted.update(tables.omitted)
             name = self.model.application.cube.name
+            if questions := context[CubeReview].list_questions(name):
+                raise UserError(_write_as_arguments(write_questions(questions)))
             warnings = self.run(context[CubeWarnings].find(self.manager, name, self.model))
             counted = context[CubeWarnings].count_files(self.manager, name, warnings)
+            self.model.forget_gone_warnings(warnings)
+            accepted = [warning for warning in warnings if warning in self.model.accepted]
             text = summary(
-                self.model.application, warnings, counted=counted, for_python=True, converted=tables.converted
+                self.model.application,
+                warnings,
+                accepted=accepted,
+                counted=counted,
+                for_python=True,
+                converted=tables.converted,
             )
-            self.summary = _write_as_arguments(text)
+            self.summary = _write_as_arguments("\n".join([text, *describe_unused_answers(inputs.accepted, warnings)]))
             self._stack = stack.pop_all()
 
     @property
@@ -149,7 +166,7 @@ class _NodeThread:
             self._started.set_result(None)
 
 
-def _list_sources(tables: InputTables, pages: NotebookPages) -> Sequence[type]:
+def _list_sources(tables: InputTables, pages: NotebookPages, accepted: Sequence[str]) -> Sequence[type]:
     @configuration
     class Notebook:
         """The components that this node has beside those of `af open`."""
@@ -162,12 +179,21 @@ def _list_sources(tables: InputTables, pages: NotebookPages) -> Sequence[type]:
         @bean
         def opened_model(self, inferred: InferredApplication, database: Database) -> OpenedModel:
             """The model that Python and the Studio both change."""
-            return ModelWithRows(inferred, database, tables.frames.keys(), tables.opened.files)
+            model = ModelWithRows(inferred, database, tables.frames.keys(), tables.opened.files)
+            model.accept(accepted)
+            return model
 
         @bean
         def cube_warnings(self, database: Database) -> CubeWarnings:
             """The warnings for the summary and for the pages."""
             return CubeWarnings(database, tables.opened.files, {})
+
+        @bean
+        def cube_review(
+            self, warnings: CubeWarnings, database: Database, manager: Manager, model: OpenedModel
+        ) -> CubeReview:
+            """Stops the cube while a question is open, and keeps currencies apart."""
+            return CubeReview(warnings, database, manager, model)
 
         @bean
         def notebook_routes(self) -> Routes:
@@ -191,7 +217,7 @@ def _write_as_arguments(text: str) -> str:
 
     def rewrite(found: re.Match[str]) -> str:
         with suppress(ValueError):  # the text of a row, which only looks like an option
-            return f" settings={shlex.split(found[0])[1::2]}"
+            return f" {'settings' if found[1] == 'set' else found[1]}={shlex.split(found[0])[1::2]}"
         return found[0]
 
-    return _OPTIONS.sub(rewrite, text)
+    return OPTIONS.sub(rewrite, text)

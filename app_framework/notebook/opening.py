@@ -18,6 +18,8 @@ def open_cube(
     keys: Mapping[str, str | Sequence[str]] | None = None,
     references: str | Sequence[str] = (),
     settings: str | Sequence[str] = (),
+    skip: str | Sequence[str] = (),
+    accept: str | Sequence[str] = (),
     **frames: object,
 ) -> OpenedCube:
     """Start a cube over data frames and files, and print the levels and measures that were inferred.
@@ -34,10 +36,12 @@ def open_cube(
         keys: the columns that identify a row, by table. A unique named index of pandas is the key by default.
         references: joins, which replace the guesses between their tables, such as ``"trades.book -> books.code"``.
         settings: the notation of the files, as for `af open --set`, such as ``"decimal=,"``.
+        skip: the names of files to leave out, such as a month that was downloaded twice.
+        accept: the ids of questions and warnings whose facts are as they should be. The error names them.
         **frames: pandas or Polars data frames, or Arrow tables, by the names of their tables. Their rows are copied.
 
     Raises:
-        UserError: if the starter `studio` is missing, or the data cannot be opened.
+        UserError: if the starter `studio` is missing, the data cannot be opened, or a question about it is open.
     """
     if not any(configuration.id == "studio" for configuration in discover_starters().auto_configurations):
         raise UserError(f"open_cube needs the starter studio. Install it with: {install_command(f'{STARTER}studio')}")
@@ -48,4 +52,7 @@ def open_cube(
     if not isinstance(keys, Mapping | None):
         raise UserError(f'keys={keys!r} names no table. Write keys={{"trades": "id"}}.')
     columns = {table: names(key) for table, key in (keys or {}).items()}
-    return OpenedCube(Inputs(files, frames, columns, names(references), names(settings)))
+    for name, answer in {"skip": skip, "accept": accept}.items():
+        if not isinstance(answer, Sequence) or not all(isinstance(text, str) for text in answer):
+            raise UserError(f"`{name}` takes a text or a list of texts. Give a data frame another name.")
+    return OpenedCube(Inputs(files, frames, columns, names(references), names(settings), names(skip), names(accept)))

@@ -17,7 +17,7 @@ from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.opened.opened_files import OpenedFiles
-from app_framework.inference.saved_application import FILE, ApplicationExistsError
+from app_framework.inference.saved_application import FILE, ApplicationExistsError, create_folder
 from app_framework.notebook.inputs import declare_parquet
 from app_framework.studio.opened_model import OpenedModel
 
@@ -56,7 +56,7 @@ class ModelWithRows(OpenedModel):
         if not overwrite and (existing := next(filter(Path.exists, written), None)):
             raise ApplicationExistsError(existing)
         if files:
-            (folder / DATA_FOLDER).mkdir(parents=True, exist_ok=True)
+            create_folder(folder / DATA_FOLDER)
             # A full disk must not replace an earlier file with a partial one.
             with TemporaryDirectory(prefix=".saving-", dir=folder / DATA_FOLDER) as staging:
                 self._database.submit_job(lambda cursor: self._write(cursor, [*files], staging), SAVE_S_MAX).result()

@@ -22,7 +22,7 @@ class AcceptedWarnings:
 
     def __contains__(self, warning: ModelWarning) -> bool:
         if not self._keys.isdisjoint(
-            map(_normalise, (warning.id, warning.former_id, warning.text, *warning.other_texts))
+            map(_normalise, (warning.id, *warning.former_ids, warning.text, *warning.other_texts))
         ):
             return True
         return bool(warning.former_parts) and self._keys.issuperset(map(_normalise, warning.former_parts))
@@ -31,9 +31,14 @@ class AcceptedWarnings:
         """Return a set with the present ids for former ones, which would also fit a warning that says more."""
         entries = dict(self.entries)
         for warning in present:
-            if warning.former_id != warning.id and entries.pop(warning.former_id, None) is not None:
-                entries[warning.id] = warning.text
+            for former_id in warning.former_ids:
+                if entries.pop(former_id, None) is not None:
+                    entries[warning.id] = warning.text
         return AcceptedWarnings(entries)
+
+    def restrict(self, present: Sequence[ModelWarning]) -> AcceptedWarnings:
+        """Return a set with only some warnings, under their present ids. One that is gone is new when it returns."""
+        return self.change(present, (), ())
 
     def change(
         self, present: Sequence[ModelWarning], accept: Collection[str], restore: Collection[str]

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 INFERRED: Any = "app_framework.inference.application:InferredApplication"
 """Named, so that the first page does not wait until the modules of components that it lacks are imported."""
 OPENED: Any = "app_framework.studio.opened_model:OpenedModel"
+REVIEW: Any = "app_framework.studio.cube_review:CubeReview"
 FILES: Any = "app_framework.inference.opened.opened_files:OpenedFiles"
 
 
@@ -80,6 +81,30 @@ class OpenedModels:
                 given[0] if given else CubeWarnings(self._context[Database], self._context.all(FILES)[0], {})
             )
         return self._warnings
+
+    async def review(self) -> None:
+        """Let the present warnings and answers take effect."""
+        for review in self._context.all(REVIEW):
+            await review.update()
+
+    def describe_questions(self, cube: str, access: AccessCheck) -> list[dict[str, object]] | None:
+        """Return those of the questions that stop a cube which a user may read; None if nothing stops it."""
+        questions = [question for review in self._context.all(REVIEW) for question in review.list_questions(cube)]
+        if not questions:
+            return None
+        return self.find_warnings().describe_questions(cube, questions, self.find_if_opened(cube), access)
+
+    def list_currency_levels(self, fields: Mapping[str, Any]) -> dict[str, str]:
+        """Return those measures in the description of a cube that have totals only by currency, each with its level."""
+        hierarchies = (hierarchy for dimension in fields["dimensions"] for hierarchy in dimension["hierarchies"])
+        levels = {level["name"] for hierarchy in hierarchies for level in hierarchy["levels"]}
+        measures = {measure["name"] for measure in fields["measures"]}
+        return {
+            measure: level
+            for review in self._context.all(REVIEW)
+            for measure, level in review.list_currency_levels(fields["name"]).items()
+            if measure in measures and level in levels
+        }
 
     async def find_gaps(self, manager: Manager, cube: str, access: AccessCheck) -> list[tuple[date, date]]:
         """Return the periods whose files a cube lacks."""
@@ -132,6 +157,7 @@ def add_model_routes(
         manager.cube(cube)  # refuses a cube that does not exist for this user
         if not models.has_warnings:
             return json_page({"warnings": [], "files": []})
+        await models.review()
         return json_page(await models.find_warnings().describe(manager, cube, models.find_if_opened(cube), access))
 
     @router.get(CUBES_PAGE + "/{cube}/application")
@@ -145,8 +171,12 @@ def add_model_routes(
         model = models.find(cube)
         needs_warnings = corrections.changes_warnings or bool(model.accepted.entries)
         warnings = await models.find_warnings().find(manager, cube, model) if needs_warnings else []
-        # The cube must not change without the application.
-        await asyncio.shield(model.correct(corrections, manager, warnings))
+
+        async def correct() -> None:
+            await model.correct(corrections, manager, warnings)
+            await models.review()
+
+        await asyncio.shield(correct())  # the cube must not change without the application
         return json_page(model.describe())
 
     @router.post(CUBES_PAGE + "/{cube}/application")
@@ -156,6 +186,8 @@ def add_model_routes(
         from app_framework.inference.saved_application import folder_below
 
         folder = folder_below(context.environment.directory, wanted.folder)
+        if model.accepted.entries:
+            model.forget_gone_warnings(await models.find_warnings().find(manager, cube, model))
         remarks: list[str] = []
         file = await asyncio.to_thread(
             lambda: model.save(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
@@ -21,11 +21,13 @@ from app_framework.inference.opened.column_types import (
     describe_type,
     list_conversions,
 )
+from app_framework.inference.opened.currency_guards import CurrencyColumn, guard_amounts
+from app_framework.inference.opened.join_keys import JoinKeys
 from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners
 from app_framework.inference.references import RejectedReference
 from app_framework.inference.roles import DOUBTS
 from app_framework.inference.saved_application import save_application
-from app_framework.inference.structure import change_references, declare_references, restructure
+from app_framework.inference.structure import change_references, restructure
 from app_framework.olap import Cube, CubeQuery, Manager, QueryError
 from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.studio.accepted_warnings import AcceptedWarnings
@@ -75,6 +77,7 @@ class OpenedModel:
     Attributes:
         application: the inferred application with all changes.
         accepted: the warnings that the user has accepted.
+        changing: held while the running cube and the application may differ.
     """
 
     def __init__(self, inferred: InferredApplication, files: OpenedFiles) -> None:
@@ -83,7 +86,9 @@ class OpenedModel:
         self._files = files
         self._model = _Model(inferred)
         self._built = _Built(inferred.cube, list_fields(inferred.cube), {})
-        self._changing = asyncio.Lock()
+        self._currencies: Sequence[CurrencyColumn] = []  # those whose amounts the running cube keeps apart
+        self._keys = JoinKeys()
+        self.changing = asyncio.Lock()
 
     def describe(self) -> dict[str, object]:
         """Return everything that *Edit model* shows. A field has its path, and its names in queries."""
@@ -168,7 +173,7 @@ class OpenedModel:
         Raises:
             CorrectionError: one is impossible, or would break a field that the user has added.
         """
-        async with self._changing:
+        async with self.changing:
             accepted = self.accepted.renew_ids(warnings)
             if corrections.changes_warnings:
                 accepted = accepted.change(warnings, corrections.accept_warnings, corrections.restore_warnings)
@@ -179,7 +184,7 @@ class OpenedModel:
             model = self._correct_fields(self._model, corrections, manager)
             try:
                 model = await _correct_types(model, corrections, running.database)
-                model = await _correct_structure(model, corrections, running)
+                model = await _correct_structure(model, corrections, running, self._keys)
                 built = build_model(model, running.database)
                 await asyncio.to_thread(self._check_linked_fields, built.cube, corrections.define, running)
                 await self._adopt(model, built, manager)
@@ -192,7 +197,8 @@ class OpenedModel:
                     text = f"{owner}: {text.splitlines()[0]}"  # the other lines point into the formula
                 raise CorrectionError(text) from None
             finally:  # after a refusal, these are the earlier references
-                await declare_references(running.database, self.application.references)
+                joins = [link.reference for link in self.application.references]
+                await self._keys.declare(running.database, joins, list_conversions(self.application))
 
     async def define(self, given: Definitions, manager: Manager) -> None:
         """Add or replace measures and levels, all or none of them. The corrections of other fields stay.
@@ -200,13 +206,27 @@ class OpenedModel:
         Raises:
             CorrectionError: one has an error, or would break another field.
         """
-        async with self._changing:
+        async with self.changing:
             model = _apply_own_fields(self._model, given)
             try:
                 await self._adopt(model, build_model(model, self._find_cube(manager).database), manager)
             except ModelError as error:
                 lines = (f"{owner}: " * bool(owner) + text for owner, text in _find_owners(error, model))
                 raise CorrectionError("\n".join([*lines, "Nothing was changed."])) from None
+
+    def accept(self, ids: Iterable[str]) -> None:
+        """Accept the warnings with some ids, if there are such."""
+        self.accepted = AcceptedWarnings(dict.fromkeys(ids, "") | self.accepted.entries)
+
+    def forget_gone_warnings(self, present: Sequence[ModelWarning]) -> None:
+        """Keep only the acceptances of some warnings, so that an application is saved with no others."""
+        self.accepted = self.accepted.restrict(present)
+
+    async def separate_currencies(self, currencies: Sequence[CurrencyColumn], manager: Manager) -> None:
+        """Keep the amounts of exactly these currencies apart. The caller holds `changing`."""
+        if currencies != self._currencies:
+            await manager.replace(guard_amounts(self.application.cube.definition, currencies)[0])
+            self._currencies = currencies
 
     def extend(self, linked: Mapping[str, OwnField], manager: Manager) -> InferredApplication:
         """Return the application with the fields that a link defines. The model stays as it is.
@@ -240,7 +260,7 @@ class OpenedModel:
         """
         saved_views = ApplicationViews(folder, views)
         file = save_application(
-            application,
+            replace(application, tables=[self._keys.add_settings(table, warn) for table in application.tables]),
             folder,
             overwrite=overwrite,
             settings=saved_views.settings,
@@ -269,7 +289,14 @@ class OpenedModel:
         ]
 
     async def _adopt(self, model: _Model, built: _Built, manager: Manager) -> None:
-        await manager.replace(built.cube.definition)
+        try:
+            await manager.replace(guard_amounts(built.cube.definition, self._currencies)[0])
+        except ModelError:
+            if not self._currencies:
+                raise
+            # Either the join to the currencies is gone, or the error is one of the user, who knows no guards.
+            await manager.replace(built.cube.definition)
+            self._currencies = []
         self._model, self._built, self.application = model, built, replace(model.inferred, cube=built.cube)
 
     def _correct_fields(self, model: _Model, corrections: Corrections, manager: Manager) -> _Model:
@@ -330,14 +357,14 @@ async def _correct_types(model: _Model, corrections: Corrections, database: Data
     return replace(model, inferred=replace(model.inferred, _study=study), types=types)
 
 
-async def _correct_structure(model: _Model, corrections: Corrections, running: Cube) -> _Model:
+async def _correct_structure(model: _Model, corrections: Corrections, running: Cube, keys: JoinKeys) -> _Model:
     """Return a model with another main table or other joins, which the database has from now on."""
     if corrections.main_table is None and not (corrections.join or corrections.unjoin or corrections.types):
         return model
     before = model.inferred
     main_table = corrections.main_table or model.main_table
     references = change_references(before.references, corrections.join, corrections.unjoin)
-    await declare_references(running.database, references)
+    await keys.declare(running.database, [link.reference for link in references], list_conversions(before))
     inferred = await restructure(running.database, before, references, main_table)
     known = [*model.removed, *(link.reference for link in before.references)]
     removed = tuple(reference for reference in known if all(reference != link.reference for link in references))

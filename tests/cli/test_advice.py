@@ -157,8 +157,7 @@ def test_the_options_of_af_open_change_only_the_table_that_needs_them(
     assert options == ["--set", "cities.csv:skip-last-rows=1", "--set", "sales-june.csv:skip-footers=true"]
     told = opened(".", *options, "--set", "columns.people=double", "--save", "saved")
     assert told.splitlines()[:2] == ["sales: 6 rows, 3 columns, 2 files", "cities: 3 rows, 3 columns"]
-    (warning,) = told.split("warning: ")[1:]
-    assert warning.startswith("2 rows are in more than one file\n  sales-june.csv and sales-may.csv share 2 rows")
+    assert "more than once?\n  sales-june.csv and sales-may.csv share 2 rows" in told
     assert "columns: {people: double}" in (folder / "saved" / "application.yml").read_text()
 
 

@@ -37,9 +37,7 @@ def test_a_sum_of_currencies_is_named_and_does_not_lead(
     tmp_path: Path, header: str, codes: list[str], mixed: str, first: str
 ) -> None:
     opened = open_folder(write_files(tmp_path, {"payments.csv": list_payments(header, codes)}))
-    assert [warning.text.partition("totals of ")[2].partition(" mix")[0] for warning in opened.warnings] == [mixed][
-        : len(mixed)
-    ]
+    assert [", ".join(warning.columns) for warning in opened.warnings] == [mixed][: len(mixed)]
     assert next(iter(opened.application.cube.measures)) == first
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from datetime import date, timedelta
 from decimal import Decimal
@@ -194,11 +195,13 @@ def test_polars_and_parquet_files_declare_orders_and_zones(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("rows", [4, 900])
-def test_a_total_row_is_named(rows: int, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_total_row_is_a_question(rows: int) -> None:
     frame = pd.DataFrame({"amount": [17 + row * row % 91 for row in range(rows)]})
     frame.loc["Total"] = frame.sum()
-    with open_cube(frame):
-        assert f"row {rows + 1} of data (`Total, " in capsys.readouterr().out
+    with pytest.raises(UserError, match=rf"row {rows + 1} of data \(`Total, ") as refused:
+        open_cube(frame)
+    with open_cube(frame, accept=re.findall(r"accept=\['(.*)'\]", str(refused.value))) as cube:
+        assert [*cube.query("amount")] == [(frame.amount.sum(),)]
 
 
 def test_a_declared_chain_replaces_the_guess(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,11 +1,14 @@
 """Those who may edit the model of opened data can accept its warnings, and take that back."""
 
+import re
 from textwrap import dedent
 
 import httpx
 import pytest
 from playwright.sync_api import expect
 
+from app_framework import open_cube
+from app_framework.errors import UserError
 from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium
@@ -114,29 +117,50 @@ def test_the_start_page_and_dashboards_show_a_warning_until_it_is_accepted(runne
 @needs_chromium
 def test_the_banner_says_first_how_many_files_count_and_folds_only_doubts(tmp_path, page):
     names = ["day", "supplier", "amount", "area", "code", "kind"]
-    for month, lacking in {1: "", 2: "area", 3: "code", 4: "kind", 5: "amount", 7: "", 8: "", 9: ""}.items():
+    for month, lacking in {1: "", 2: "area", 3: "code", 4: "kind", 5: "amount", 7: "", 8: ""}.items():
         own = [name for name in names if name != lacking]
-        values = ({"day": f"2024-{min(month, 8):02}-{day:02}", "amount": str(day)} for day in range(1, 29))
+        values = ({"day": f"2024-{month:02}-{day:02}", "amount": str(day)} for day in range(1, 29))
         lines = [",".join(row.get(name, "x") for name in own) for row in values]
-        header = ",".join(own).replace("supplier", "vendor" if month == 7 else "supplier")
-        (tmp_path / f"spend-{month}.csv").write_text("\n".join([header, *lines]))
+        (tmp_path / f"spend-{month}.csv").write_text("\n".join([",".join(own), *lines]))
+    (tmp_path / "staff.csv").write_text("who,age\nAda,30\n")
     model = """
-    database: {tables: {sales: {source: {csv: "*.csv", file-column: file}}}}
+    database: {tables: {sales: {source: {csv: "*.csv", file-column: file, allow-missing-columns: true}}}}
     opened: {files: ["*.csv"], columns: {sales: [day, supplier, amount, area, code, kind]}}
     schemas: {Data: {base: sales, cubes: {sales: {dimensions: {Day: [day]}, measures: {amount: {sum: amount}}}}}}
     """
     with ContextRunner(AUTO).directory(tmp_path).yaml(dedent(model)).properties({"server.port": 0}).run() as context:
         page.goto(f"{context.addresses['http']}/studio/cubes/sales/overview")
         banner = page.get_by_role("group", name="Warnings")
-        shown = [
-            "7 of 8 files counted",
-            "1 file is not read",
-            "no value for amount, area, code, kind",
-            "June 2024 to July",
-            "28 rows are in more than one file",
-        ]
+        shown = ["7 of 8 files counted", "1 file is not read", "no value for amount, area, code, kind", "June 2024"]
         expect(banner.locator(":is(p, summary.warning):visible")).to_contain_text(shown)
-        expect(banner.get_by_text("share 28 rows")).to_be_hidden()
-        banner.get_by_text("28 rows are in more than one file").click()
-        expect(banner.get_by_text("share 28 rows")).to_be_visible()
+        expect(banner.get_by_text("staff.csv fits no table")).to_be_hidden()
+        banner.get_by_text("1 file is not read").click()
+        expect(banner.get_by_text("staff.csv fits no table")).to_be_visible()
+        page.goto("about:blank")
+
+
+@pytest.mark.browser
+@needs_chromium
+def test_a_question_comes_before_the_figures_and_currencies_stay_apart(tmp_path, page):
+    (tmp_path / "sales").mkdir()
+    for name in ("sales-1.csv", "sales-1 (1).csv"):
+        (tmp_path / "sales" / name).write_text("day,currency,amount\n2024-01-01,EUR,10\n2024-01-02,JPY,300\n")
+    with pytest.raises(UserError) as refused:
+        open_cube(tmp_path / "sales")
+    (answer,) = re.findall(r"accept=\['(.*)'\]", str(refused.value))
+    with open_cube(tmp_path / "sales", accept=answer) as cube:
+        url = cube.url
+        httpx.patch(url + MODEL, json={"restoreWarnings": [answer]}, timeout=60).raise_for_status()
+        page.goto(f"{url}/studio/cubes")
+        question = page.get_by_role("region", name="Should these rows count more than once?")
+        expect(question.locator("code")).to_have_text(["--skip 'sales-1 (1).csv'", "--skip sales-1.csv"])
+        expect(page.get_by_test_id("figures")).to_have_count(0)
+        question.get_by_role("button", name="Accept").click()
+        amount = page.get_by_role("region", name="Amount", exact=True)
+        expect(amount.get_by_role("button")).to_have_text(["EUR 20", "JPY 600"])
+        amount.get_by_role("button", name="EUR").click()
+        expect(amount.get_by_test_id("number")).to_have_text("20")
+        page.goto(f"{url}/studio/cubes/sales/overview")
+        page.get_by_role("button", name="Add up anyway").click()
+        expect(amount.get_by_test_id("number")).to_have_text("620")
         page.goto("about:blank")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -39,6 +39,10 @@ EXAMPLE = "Examples: af open sales.csv    af open data/    af open orders.parque
     multiple=True,
     help='Join two tables, as in "orders.user_id -> customers.id". Can be repeated.',
 )
+@click.option("--skip", "skipped", metavar="FILE", multiple=True, help="Leave out one of the files. Can be repeated.")
+@click.option(
+    "--accept", "accepted", metavar="ID", multiple=True, help="Accept the facts of a question. Can be repeated."
+)
 @click.option("--save", metavar="DIR", type=_FOLDER, help="Save an application in DIR, to start with `af run`.")
 @click.option("--overwrite", is_flag=True, help="Replace the application in DIR. Its views stay.")
 @click.option("--fresh", is_flag=True, help="Start afresh, without the corrections and views of the last time.")
@@ -55,6 +59,8 @@ def command(
     words: tuple[str, ...],
     settings: tuple[str, ...],
     references: tuple[str, ...],
+    skipped: tuple[str, ...],
+    accepted: tuple[str, ...],
     save: Path | None,
     overwrite: bool,
     fresh: bool,
@@ -79,7 +85,7 @@ def command(
     state = OpenedState(files, is_fresh=fresh)
     try:
         with progress("Comparing the columns of the files"):
-            opened = state.open_tables(files, read_settings(settings))
+            opened = state.open_tables(files, read_settings(settings), skipped)
     except FileRefusedError as refused:
         action = (
             "Correct the files or the options." if refused.advice else "Specify an existing file, folder or pattern."
@@ -96,21 +102,22 @@ def command(
         run_in_foreground(
             Selection(settings=options, config=config, debug=debug),
             ready_file,
-            make=lambda: _application(opened, state),
+            make=lambda: _application(opened, state, accepted),
             before_start=lambda context: _announce_when_ready(
-                context, sizes, state, save=save, overwrite=overwrite, opens_browser=not no_browser
+                context, sizes, state, accepted, save=save, overwrite=overwrite, opens_browser=not no_browser
             ),
         )
 
 
-def _application(opened: OpenedTables, state: OpenedState) -> Application:
+def _application(opened: OpenedTables, state: OpenedState, accepted: Sequence[str]) -> Application:
     from app_framework.boot import Application
     from app_framework.cli.opened_files import explaining_configuration
     from app_framework.cli.opened_state import restoring_configuration
     from app_framework.inference.autoconfigure import InferenceConfiguration
 
     return Application(
-        "application", [InferenceConfiguration, explaining_configuration(opened), restoring_configuration(state)]
+        "application",
+        [InferenceConfiguration, explaining_configuration(opened), restoring_configuration(state, accepted)],
     )
 
 
@@ -130,17 +137,20 @@ def _announce_when_ready(
     context: ApplicationContext,
     sizes: Mapping[str, tuple[int, int]],
     state: OpenedState,
+    accepted_ids: Sequence[str],
     *,
     save: Path | None,
     overwrite: bool,
     opens_browser: bool,
 ) -> None:
     from app_framework.boot import Ready
-    from app_framework.cli.opened_files import describe_later_files, summary
+    from app_framework.cli.opened_files import describe_later_files, describe_unused_answers, summary
     from app_framework.cli.opened_state import describe_earlier_work
     from app_framework.inference.files.data_files import OpenedTables
+    from app_framework.inference.opened.questions import write_questions
     from app_framework.olap import Manager
     from app_framework.olap.http.section import overview_url
+    from app_framework.studio.cube_review import CubeReview
     from app_framework.studio.cube_warnings import CubeWarnings
     from app_framework.studio.stored_model import StoredModel
 
@@ -151,9 +161,11 @@ def _announce_when_ready(
         accepted = [warning for warning in warnings if warning in model.accepted]
         counted = context[CubeWarnings].count_files(context[Manager], application.cube.name, warnings)
         lines = [summary(application, warnings, accepted=accepted, counted=counted)]
+        lines += describe_unused_answers(accepted_ids, warnings)
         if earlier := describe_earlier_work(state, model):
             lines += ["", earlier]
         if save is not None:
+            model.forget_gone_warnings(warnings)
             remarks: list[str] = []
             file = model.save(application, save, overwrite=overwrite, views=state.views, warn=remarks.append)
             await model.store()  # the views of the application rely on today's names
@@ -161,6 +173,8 @@ def _announce_when_ready(
             lines += describe_later_files(context[OpenedTables])
         if changed := [file for file, size in _read_sizes(application.tables).items() if size != sizes.get(file)]:
             lines += ["", f"{', '.join(changed)} changed while it was read. Open it again to see all of it."]
+        if questions := context[CubeReview].list_questions(application.cube.name):
+            lines += ["", write_questions(questions)]
         url = context.addresses.get("management", context.addresses["http"]) + overview_url(application.cube.name)
         click.echo("\n".join([*lines, "", f"  {url}", "", "Press Ctrl+C to stop."]))
         sys.stdout.flush()

@@ -7,7 +7,14 @@ from dataclasses import replace
 from itertools import chain, combinations
 
 from app_framework.database.model.schema import Table
-from app_framework.inference.files.file_groups import DataFile, are_related, columns_of, find_families
+from app_framework.inference.files.file_groups import (
+    DataFile,
+    are_related,
+    columns_of,
+    find_families,
+    name_series,
+    order_in_series,
+)
 from app_framework.inference.files.rename_advice import (
     advise_merging,
     explain_separation,
@@ -42,8 +49,28 @@ def describe_missing_columns(table: str, group: Sequence[DataFile]) -> list[Mode
         former = _join_sentences(text, write_former_advice(complete, [first]))
         facts = (columns, [*map(show_file, (first, *others))])
         text = _join_sentences(text, advice)
-        warnings.append(ModelWarning("missing-columns", text, facts, (table,), columns=columns, other_texts=(former,)))
+        lost = _list_lost_columns(missing, [first, *others], group)
+        warnings.append(
+            ModelWarning("missing-columns", text, facts, (table,), columns=columns, lost=lost, other_texts=(former,))
+        )
     return _limit_remarks(warnings)
+
+
+def _list_lost_columns(
+    missing: Collection[str], files: Sequence[DataFile], group: Sequence[DataFile]
+) -> tuple[str, ...]:
+    """Return those columns that some files lack for another reason than that their series gained them later."""
+    if all(file.may_lack_columns for file in files):
+        return ()
+    lost = []
+    for name in sorted(missing):
+        complete = [file for file in group if file.head and name in file.head.columns]
+        for file in files:
+            series = [other for other in complete if name_series(other.name) == name_series(file.name)]
+            if not series or min(map(order_in_series, series)) < order_in_series(file):
+                lost.append(name)
+                break
+    return tuple(lost)
 
 
 def describe_split_tables(groups: Groups, used: Collection[str], declared: Mapping[str, Table]) -> list[ModelWarning]:
@@ -94,6 +121,7 @@ def _limit_remarks(remarks: Sequence[ModelWarning]) -> list[ModelWarning]:
         text=last.text + end,
         facts=tuple(remark.facts for remark in (last, *others)),
         columns=tuple(name for remark in (last, *others) for name in remark.columns),
+        lost=tuple(name for remark in (last, *others) for name in remark.lost),
         other_texts=tuple(text + end for text in last.other_texts),
     )
     return [*remarks[: REMARKS_MAX - 1], summary]

@@ -33,6 +33,7 @@ from app_framework.inference.files.file_choices import FileChoice, choice_for, s
 from app_framework.inference.files.file_groups import (
     DataFile,
     columns_of,
+    ends_with,
     find_families,
     group_files,
     has_other_columns,
@@ -41,7 +42,7 @@ from app_framework.inference.files.file_groups import (
     name_file_column,
 )
 from app_framework.inference.files.file_heads import read_head, read_sheet_heads, simplify_name
-from app_framework.inference.files.folder_tree import FolderTree, list_files
+from app_framework.inference.files.folder_tree import FolderTree, is_data_file, list_files
 from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames, KnownTable
 from app_framework.inference.files.locations import expand_location, is_pattern, list_entries
 from app_framework.inference.files.merging import merge_files
@@ -89,15 +90,20 @@ def tables_of_files(names: Sequence[str], settings: FileSettings = RECOGNISED) -
 
 
 def open_tables(
-    names: Sequence[str], choices: Sequence[FileChoice], earlier: Sequence[KnownTable] = ()
+    names: Sequence[str], choices: Sequence[FileChoice], earlier: Sequence[KnownTable] = (), skipped: Sequence[str] = ()
 ) -> OpenedTables:
     """Return the tables of files with settings for some of them, as `tables_of_files` does.
 
-    Tables that were opened `earlier` keep their names. Those with several files get a file column.
+    Tables that were opened `earlier` keep their names. Those with several files get a file column. The files with
+    the names in `skipped` are left out.
     """
     lakes = {place: kind for name in names for place, kind in _find_lakes(name)}
     names = [name for name in names if name not in lakes]
     found = {name: [*_files(name)] for name in names}
+    left_out = _find_skipped(skipped, [locate_file(file) for own in found.values() for file in own])
+    found = {name: [file for file in own if locate_file(file) not in left_out] for name, own in found.items()}
+    if left_out and not lakes and not any(found.values()):
+        raise FileRefusedError("all files are skipped")
     paths = {file if is_remote(file) else Path(file).resolve(): file for own in found.values() for file in own}
     formats = {file: _format(file) for file in paths.values()}
     needs_heads = len(formats) > 1 or bool(earlier) or any(own != [name] for name, own in found.items())
@@ -149,10 +155,11 @@ def open_tables(
             opened.tables[position] = set_file_column(opened.tables[position], column)
     opened.files.tables = {table.name: table for table in opened.tables}
     opened.files.groups = by_table
+    opened.files.skipped = left_out
     opened.files.locations = [_write_location(name) for name in names if not is_remote(name)]
     opened.files.patterns = {name: own for name, group in by_table.items() if (own := _write_patterns(group, found))}
     _restore_patterns(opened.files)
-    opened.files.check_files([table.name for table in matches.values() if table.is_used], is_saved=False)
+    opened.files.check_files([table.name for table in matches.values() if table.is_used])
     opened.files.warnings += _report_closed_folders(names, opened.files)
     return opened
 
@@ -182,6 +189,26 @@ def list_folder(folder: Path) -> list[str]:
     return [*dict.fromkeys([*near, *map(str, FolderTree.of(folder).readable)])]
 
 
+def _find_skipped(names: Sequence[str], paths: Sequence[str]) -> list[str]:
+    """Return the file that each name stands for: the uppermost one whose path ends with it, or else that path.
+
+    Raises:
+        FileRefusedError: a name fits no file, or several.
+    """
+    local = [path for path in dict.fromkeys(paths) if not is_remote(path)]
+    skipped = set()
+    for name in names:
+        fitting = [path for path in local if ends_with(path, name)] or {locate_file(name)} & {*local}
+        if not fitting:
+            raise FileRefusedError(f"{name!r} is to be skipped, but is not among the files", advice="Check its name")
+        depth = min(len(Path(path).parts) for path in fitting)
+        uppermost = [path for path in fitting if len(Path(path).parts) == depth]
+        if len(uppermost) > 1:
+            raise FileRefusedError(f"{name!r} is to be skipped, but is in several folders", advice="Add its folder")
+        skipped.update(uppermost)
+    return sorted(skipped)
+
+
 def _rename_columns(files: Sequence[DataFile], choices: Sequence[FileChoice]) -> Sequence[DataFile]:
     """Apply each rename to the files that it names, to the rest of their series, and to those with similar columns."""
     for choice in choices:
@@ -204,7 +231,7 @@ def _rename_columns(files: Sequence[DataFile], choices: Sequence[FileChoice]) ->
 
 def _restore_patterns(files: OpenedFiles) -> None:
     """Give a pattern to each table whose files are a whole series, as a shell lists them for `sales/*.csv`."""
-    read = {*files.list_paths()}
+    read = {*files.list_paths(), *files.skipped}
     for name, group in files.groups.items():
         if name not in files.patterns and columns_of(group) and (pattern := infer_pattern(group, read)):
             files.patterns = {**files.patterns, name: [pattern]}
@@ -323,7 +350,7 @@ def _files(name: str) -> Iterator[str]:
 
 
 def _list_files(folder: Path) -> list[str]:
-    return [str(file) for file in list_files(folder) if format_of(file.name)]
+    return [str(file) for file in list_files(folder) if is_data_file(file)]
 
 
 def _list_folders(folder: Path) -> list[Path]:
@@ -334,7 +361,7 @@ def _list_folders(folder: Path) -> list[Path]:
 
 def _report_closed_folders(names: Sequence[str], opened: OpenedFiles) -> Iterator[ModelWarning]:
     """Yield a remark for each named folder below which there are files that are not opened."""
-    known = {Path(path).resolve() for path in opened.list_paths()}
+    known = {Path(path).resolve() for path in (*opened.list_paths(), *opened.skipped)}
     for folder in (Path(name) for name in names if not is_remote(name) and Path(name).is_dir()):
         if closed := [file for file in map(Path, list_folder(folder)) if file.resolve() not in known]:
             known.update(file.resolve() for file in closed)

@@ -30,6 +30,8 @@ _PERIOD = re.compile(
     r"|nov(?:i?emb[er]{2})?|d[eéi][cz](?:i?emb[er]{2})?|enero|febrero)(?![^\W\d_])"
 )
 """The numbers and months by which the parts of a table are named."""
+_MONTHS = ("ja|en", "f", "mar|mä|mae", "a[pvb]", "ma", "jun|juin", "ju", "a", "s", "o", "n", "d")
+"""The beginnings of the names in `_PERIOD`. The first one that fits decides."""
 _SHEET = re.compile(r"(.*?\.(?:xls[xmb]?|ods))#([^/\\]+)", re.IGNORECASE)
 
 
@@ -112,6 +114,33 @@ def cut_at_period(name: str) -> str:
 def locate_file(name: str) -> str:
     """Return the address or the absolute path of a file. A link keeps its own name."""
     return name if is_remote(name) else str(Path(name).parent.resolve() / Path(name).name)
+
+
+def ends_with(path: str, name: str) -> bool:
+    """Return whether a name is that of a file, with or without some of its folders.
+
+    >>> [ends_with("/data/2024/sales.csv", name) for name in ("sales.csv", "2024/sales.csv", "les.csv")]
+    [True, True, False]
+    """
+    parts = PurePath(name).parts
+    return PurePath(path).parts[-len(parts) :] == parts
+
+
+def order_in_series(file: DataFile) -> tuple[list[int], str]:
+    """Return the key by which the files of a series follow each other: their years, and their other numbers and months.
+
+    >>> names = ["sales June 2024.csv", "sales Jan 2025.csv", "sales May 2024.csv"]
+    >>> [file.name for file in sorted((DataFile(name, "csv", None) for name in names), key=order_in_series)]
+    ['sales May 2024.csv', 'sales June 2024.csv', 'sales Jan 2025.csv']
+    """
+    periods = sorted(_PERIOD.findall(remove_suffixes(file.name)), key=lambda text: not re.fullmatch(r"\d{4,}", text))
+    return [*map(_number_period, periods)], file.name
+
+
+def _number_period(text: str) -> int:
+    if text.isdecimal():
+        return int(text)
+    return next(number for number, start in enumerate(_MONTHS, 1) if re.match(start, text))
 
 
 def group_files(files: Sequence[DataFile]) -> list[list[DataFile]]:

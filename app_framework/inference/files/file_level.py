@@ -37,5 +37,5 @@ def find_file_column(table: Table | None, schema: TableSchema) -> str:
 
 def hide_file_column(table: Table, schema: TableSchema) -> TableSchema:
     """Return a table with only the columns that are in its files."""
-    hidden = find_file_column(table, schema)
-    return replace(schema, columns={name: column for name, column in schema.columns.items() if name != hidden})
+    hidden = find_file_column(table, schema), table.source.row_column if table.source else ""
+    return replace(schema, columns={name: column for name, column in schema.columns.items() if name not in hidden})

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections import deque
+import csv
+from collections import Counter, deque
 from dataclasses import dataclass
 from pathlib import Path
 
-from app_framework.database.files.formats import format_of
+from app_framework.database.files.formats import FORMATS, format_of
 from app_framework.database.files.source_file import is_job_file
 from app_framework.database.lakes.folder import Folder
 from app_framework.inference.files.locations import list_entries
@@ -16,6 +17,8 @@ FOLDERS_MAX = 2_000
 FILE = "application.yml"
 VIEWS_FILE = "views.json"
 """The files of a saved application."""
+SAMPLE_BYTES = 65_536
+"""The beginning of a `.txt` file, which shows whether it is a table."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +48,33 @@ class FolderTree:
     @property
     def readable(self) -> list[Path]:
         """The files whose formats can be read."""
-        return [file for file in self.files if format_of(file.name)]
+        return [*filter(is_data_file, self.files)]
+
+
+def is_data_file(file: Path) -> bool:
+    """Return whether a file in a folder is read. A `.txt` file may also be notes, or the original of another."""
+    if file.suffix.lower() != ".txt":
+        return format_of(file.name) is not None
+    is_converted = any(file.with_suffix(suffix).exists() for traits in FORMATS.values() for suffix in traits.suffixes)
+    return not is_converted and _has_columns(file)
+
+
+def _has_columns(file: Path) -> bool:
+    """Return whether most of the first lines of a text have the same number of cells."""
+    try:
+        with file.open("rb") as opened:
+            start = opened.read(SAMPLE_BYTES)
+    except OSError:
+        return False
+    # Only delimiters matter, which every encoding writes as in ASCII, in UTF-16 beside a zero.
+    lines = [line.decode("latin-1").strip(" ") for line in start.replace(b"\0", b"").splitlines() if line.strip()]
+    for delimiter in "\t;|,":
+        rows = csv.reader((line.lstrip("\t") for line in lines), delimiter=delimiter)
+        # In sentences, a space follows each comma.
+        widths = Counter(len(row) for row in rows if not all(cell.startswith(" ") for cell in row[1:]))
+        if any(count > 1 and 2 * count > len(lines) for count in widths.values()):
+            return True
+    return False
 
 
 def list_files(folder: Path) -> list[Path]:

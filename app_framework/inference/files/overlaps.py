@@ -6,14 +6,22 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS
+from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.quoting import literal, quote
 from app_framework.inference import column_words as w
-from app_framework.inference.files.file_groups import DataFile, columns_of, remove_periods, remove_suffixes, split_sheet
+from app_framework.inference.files.file_groups import (
+    DataFile,
+    columns_of,
+    ends_with,
+    remove_periods,
+    remove_suffixes,
+    split_sheet,
+)
 from app_framework.inference.files.file_periods import (
     COPY,
     DATE_OR_COPY,
@@ -43,6 +51,8 @@ SCENARIOS_MAX = 3
 """The most files that are versions of the same numbers, and named after them: actual, budget and forecast."""
 REPEATED_SHARE_MIN = 0.1
 """The share of a file's rows that others must repeat under new ids. Fewer rows are alike by chance."""
+REPLACED_SHARE_MIN = 0.75
+"""The share of a file's rows that another one must repeat to be its copy or its correction."""
 ADD_LEVEL = "give the source `file-column: file` and the cube a level for that column"
 
 _THINGS = w.NUMBERED - {"category", "class", "employee", "group", "status", "type", "user"}
@@ -79,6 +89,7 @@ class FileOverlaps:
         self._level = level
         self._file = file
         self._file_count = len(files)
+        self._files = files
         export_dates = _list_export_dates(roles, len(files))
         self._columns = _list_shared_columns(
             [name for name in roles.profile.columns if name not in export_dates], files
@@ -92,14 +103,14 @@ class FileOverlaps:
         by_id = [*self._find_shared_ids(reader, rows, periods, shared)]
         copies = [*shared[:SETS_MAX], *by_id[:SETS_MAX]]
         return [
-            *self._describe_shared("shared-rows", shared),
-            *self._describe_shared("shared-ids", by_id),
+            *self._describe_shared("shared-rows", shared, _list_replaced(shared, by_id, periods.sizes)),
+            *self._describe_shared("shared-ids", by_id, _list_replaced(shared, by_id, periods.sizes)),
             *self._describe_periods(reader, rows, periods, copies, misdated),
         ]
 
     def describe_shared_rows(self, reader: Reader, rows: str) -> list[ModelWarning]:
         """Return only the warnings about equal rows."""
-        return [*self._describe_shared("shared-rows", self._find_shared_rows(reader, rows, self._columns))]
+        return [*self._describe_shared("shared-rows", self._find_shared_rows(reader, rows, self._columns), ())]
 
     def count_repeated_rows(self, reader: Reader, rows: str) -> int:
         """Return the number of rows that equal an earlier one, whatever their files are."""
@@ -178,26 +189,50 @@ class FileOverlaps:
         is_rare = 2 * column.distinct >= column.filled
         return float(str(share)) > (0.5 if is_rare else 0.9) and float(str(uses)) <= LINES_MAX * len(files)
 
-    def _describe_shared(self, kind: str, shared: Sequence[_SharedRows]) -> Iterator[ModelWarning]:
+    def _describe_shared(
+        self, kind: str, shared: Sequence[_SharedRows], replaced: Collection[str]
+    ) -> Iterator[ModelWarning]:
+        """Yield the warnings about shared rows. They offer to leave out the `replaced` files."""
         filtering = f", or filter it out by the level {self._level}" if self._level else ""
-        advice = f"If one file replaces another, move the old one away{filtering}"
-        advice += ". If exports overlap, delete these rows from all files but one"
+        advice = "If exports overlap, delete these rows from all files but one"
+        former = f"If one file replaces another, move the old one away{filtering}. {advice}"
         if shared and split_sheet(shared[0].files[0])[1]:
             advice = advice.replace(" file", " sheet")
+            former = former.replace(" file", " sheet")
+        ending = ""
         if kind == "shared-rows" and not write_dates(self._roles):
-            advice += ". If they recur in each period, as a rent does, the total is right"
+            ending = ". If they recur in each period, as a rent does, the total is right"
+
+        def warn(cause: str, facts: tuple[object, ...], files: Sequence[str], count: int) -> ModelWarning:
+            return ModelWarning(
+                kind,
+                f"{cause}. {advice}{ending}",
+                facts,
+                self._tables,
+                files=(*files,),
+                rows=count,
+                removable=self._locate(name for name in files if name in replaced),
+                other_texts=(f"{cause}. {former}{ending}",),
+            )
+
         for rows in shared[:SETS_MAX]:
             same = f" with the same {', '.join(rows.columns)}" if rows.columns else ""
             subject = f"1 row{same}, which is" if rows.count == 1 else f"{rows.count:,} rows{same}, which are"
             times = "twice" if len(rows.files) == 2 else f"{len(rows.files):,} times"
-            text = f"{_list_files(rows.files)} share {subject} counted {times}. {advice}"
-            yield ModelWarning(kind, text, (*rows.files, rows.count), self._tables, files=rows.files, rows=rows.count)
+            cause = f"{_list_files(rows.files)} share {subject} counted {times}"
+            yield warn(cause, (*rows.files, rows.count), rows.files, rows.count)
         if others := shared[SETS_MAX:]:
             files = sorted({file for rows in others for file in rows.files})
             bound = "at least " if len(shared) == SETS_READ_MAX else ""
             count = sum(rows.count for rows in others)
-            text = f"further rows ({bound}{count:,}) are in more than one of {_list_files(files)}. {advice}"
-            yield ModelWarning(kind, text, ("further", *files, count), self._tables, files=(*files,), rows=count)
+            cause = f"further rows ({bound}{count:,}) are in more than one of {_list_files(files)}"
+            yield warn(cause, ("further", *files, count), files, count)
+
+    def _locate(self, labels: Iterable[str]) -> tuple[str, ...]:
+        """Return the paths of the local files with some labels. A label is an end of its path, and of longer ones."""
+        paths = sorted((file.path for file in self._files if not is_remote(file.name)), key=len)
+        found = (next((path for path in paths if ends_with(path, label)), "") for label in labels)
+        return tuple(filter(None, found))
 
     def _describe_periods(
         self, reader: Reader, rows: str, periods: FilePeriods, shared: Sequence[_SharedRows], misdated: Collection[str]
@@ -246,7 +281,8 @@ class FileOverlaps:
                 (*sorted(doubtful),),
                 self._tables,
                 files=(*doubtful,),
-                former_facts=(*sorted(names),),
+                removable=self._locate(doubtful),
+                former_facts=((*sorted(names),),),
                 other_texts=(_list_files(names) + ending,),
             )
 
@@ -335,6 +371,14 @@ class FileOverlaps:
         codes = (column for column in self._roles.profile.columns.values() if w.has_word(column.words, w.CODES))
         unique = (column for column in codes if column.is_unique and column.kind in ("text", "integer"))
         return [column.name for column in unique if not _is_row_number(column)]
+
+
+def _list_replaced(equal: Sequence[_SharedRows], by_id: Sequence[_SharedRows], sizes: Mapping[str, int]) -> set[str]:
+    """Return the files of which another one has most rows. Without any other file, rows of its own would be lost."""
+    shared = Counter[tuple[str, ...]]()
+    for rows in (*equal, *by_id):
+        shared[rows.files] += rows.count
+    return {name for files, count in shared.items() for name in files if count >= REPLACED_SHARE_MIN * sizes[name]}
 
 
 def _select_spans(files: Sequence[str], periods: FilePeriods, shared: Sequence[_SharedRows]) -> str:

@@ -30,7 +30,7 @@ from app_framework.inference.files.file_groups import (
     locate_file,
 )
 from app_framework.inference.files.file_heads import read_head, read_sheet_heads
-from app_framework.inference.files.folder_tree import list_files
+from app_framework.inference.files.folder_tree import is_data_file, list_files
 from app_framework.inference.files.known_tables import SIMILARITY_MIN, KnownTable, measure_similarity
 from app_framework.inference.files.locations import expand_location, is_folder, is_pattern
 from app_framework.inference.files.merging import merge_files
@@ -49,6 +49,7 @@ def find_saved_files(
     locations: Sequence[str],
     columns: Mapping[str, Sequence[str]],
     unused: Collection[str] = (),
+    skipped: Sequence[str] = (),
 ) -> OpenedFiles:
     """Return the files of some tables.
 
@@ -57,15 +58,17 @@ def find_saved_files(
         locations: the folders and patterns whose files are all expected in some table.
         columns: for the tables that take only the fitting files of their patterns, the columns of those files.
         unused: the tables that nothing else refers to. They are left out once their files are gone.
+        skipped: the files that patterns do not stand for.
 
     Raises:
-        ModelError: no file fits one of the other tables.
+        ModelError: no file fits one of the other tables, or a source names a file that is to be skipped.
     """
     sources = {table.name: table.source for table in tables if table.source is not None}
     _check_names(columns, sources)
-    expected = {path for location in locations for path in _list_expected(location)}
+    left_out = {path for name in skipped for path in expand_location(name)}
+    expected = {path for location in locations for path in _list_expected(location)} - left_out
     folders = [Path(unescape(location)).resolve() for location in locations if is_folder(location)]
-    finder = _FileFinder(tables, columns, expected, folders)
+    finder = _FileFinder(tables, columns, expected, folders, left_out)
     groups = {name: finder.list_named(name) for name, source in sources.items() if source.format not in LAKES}
     read = {table.name: table for table in tables if table.name in sources}
     for name, found in finder.match_patterns(groups).items():
@@ -81,7 +84,12 @@ def find_saved_files(
         read[name] = replace(read[name], source=source_of_group(sources[name], groups[name]), renamed_columns=renames)
     patterns = {name: sources[name].files for name in columns}
     files = OpenedFiles(read, {name: group for name, group in groups.items() if group}, locations, patterns)
+    files.skipped = sorted(left_out)
+    files.is_saved = True
     used = {file.path for group in groups.values() for file in group}
+    if named := sorted(left_out & used):
+        text = f"a table reads {Path(named[0]).name} all the same. Remove it from the source of that table instead."
+        raise ModelError([ModelProblem((SECTION, "skipped-files"), "INVALID_VALUE", text)])
     renamed: set[str] = set()
     for table in files.groups:
         if warning := _describe_renamed(files, table, finder.group_unread(table, expected - used - renamed)):
@@ -97,9 +105,9 @@ def find_saved_files(
             hint += f" ({join_names(local)})"
         text = f"{join_names(names[path] for path in unread)} {subject} not read. {hint}"
         files.warnings.append(files.warn_of_unread(unread, text))
-    files.warnings += _describe_unlisted_files(files, finder, expected | used)
+    files.warnings += _describe_unlisted_files(files, finder, expected | used | left_out)
     files.warnings += _describe_unread_sheets(files.groups, sources)
-    files.check_files(read.keys() - {*unused}, is_saved=True)
+    files.check_files(read.keys() - {*unused})
     return files
 
 
@@ -120,7 +128,8 @@ def _describe_renamed(files: OpenedFiles, table: str, unread: Sequence[Sequence[
         return None
     every = [file for others in similar for file in others]
     former = [explain(others, write_former_advice(group, others, table)) for others in similar]
-    return files.warn_of_unread((file.path for file in every), explain(every, advice), former)
+    warning = files.warn_of_unread((file.path for file in every), explain(every, advice), former)
+    return replace(warning, stops=(table,))
 
 
 def _is_similar(group: Sequence[DataFile], others: Sequence[DataFile]) -> bool:
@@ -147,7 +156,8 @@ def _describe_unlisted_files(files: OpenedFiles, finder: _FileFinder, known: set
         if unlisted:
             text = f"{files.name_unread(unlisted)}, because the source of table {table} names only other files"
             hint = f"To read such files, write a pattern there. To ignore them, remove its files from `{SECTION}.files`"
-            yield files.warn_of_unread(unlisted, f"{text}. {hint}")
+            # The user has chosen these files among the others, so their total is the one that was meant.
+            yield replace(files.warn_of_unread(unlisted, f"{text}. {hint}"), stops=())
 
 
 def _describe_unread_sheets(
@@ -174,7 +184,8 @@ def _describe_unread_sheets(
         if unread:
             text = f"{names[path]} has sheets with the columns of a table that are not read: {join_names(unread)}"
             text += ". To read them, add them to `sheet` in the source of that table"
-            yield ModelWarning("unread-sheets", text, (names[path], *unread))
+            tables = tuple(table for table, group in groups.items() if any(file.path == path for file in group))
+            yield ModelWarning("unread-sheets", text, (names[path], *unread), tables)
 
 
 class _FileFinder:
@@ -186,6 +197,7 @@ class _FileFinder:
         columns: Mapping[str, Sequence[str]],
         expected: set[str],
         folders: Sequence[Path],
+        skipped: Collection[str],
     ) -> None:
         self._sources = {table.name: table.source for table in tables if table.source is not None}
         self._renamed = {table.name: table.renamed_columns for table in tables}
@@ -197,6 +209,7 @@ class _FileFinder:
             self._known[name] = KnownTable(name, source.format, folded, _list_sheets(source))
         self._expected = expected
         self._folders = folders
+        self._skipped = skipped
         self._read_head = cache(read_head)
 
     def list_named(self, table: str) -> list[DataFile]:
@@ -228,7 +241,7 @@ class _FileFinder:
     def group_unread(self, table: str, paths: Collection[str]) -> list[list[DataFile]]:
         """Return those of some files that have the format of a table, grouped by the columns that it would see."""
         written = self._sources[table].format
-        own = [path for path in paths if format_of(path) and _find_source_format(path) == written]
+        own = [path for path in paths if is_data_file(Path(path)) and _find_source_format(path) == written]
         own.sort(key=lambda path: (Path(path).stat().st_mtime_ns, path), reverse=True)
         return group_files([self.describe(path, table, needs_head=True) for path in sorted(own[:COMPARED_MAX])])
 
@@ -238,7 +251,7 @@ class _FileFinder:
             for path in expand_location(pattern):
                 is_in_folder = any(Path(path).is_relative_to(folder) for folder in self._folders)
                 is_data = path in self._expected or not is_in_folder
-                if is_data and _find_source_format(path) == source.format:
+                if is_data and path not in self._skipped and _find_source_format(path) == source.format:
                     yield self.describe(path, table, needs_head=True)
 
     def describe(self, path: str, table: str, *, needs_head: bool) -> DataFile:

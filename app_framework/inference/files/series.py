@@ -9,10 +9,9 @@ from fnmatch import fnmatchcase
 from os.path import commonprefix
 from pathlib import Path
 
-from app_framework.database.files.formats import format_of
 from app_framework.database.files.source_file import is_remote
 from app_framework.inference.files.file_groups import DataFile, cut_at_period, locate_file, name_series, remove_suffixes
-from app_framework.inference.files.folder_tree import FolderTree
+from app_framework.inference.files.folder_tree import FolderTree, is_data_file
 from app_framework.inference.files.locations import expand_location, find_root
 from app_framework.inference.files.unsupported_files import ARCHIVE_SUFFIXES
 
@@ -63,7 +62,7 @@ def find_namesakes(folder: Path, read: Collection[str]) -> Iterator[str]:
     series = {*map(name_series, read)}
     stems = {*map(remove_suffixes, read)}  # with another suffix, such a file is the original of one that is read
     for file in FolderTree.of(folder).files:
-        if (format_of(file.name) or file.suffix.lower() in ARCHIVE_SUFFIXES) and name_series(file.name) in series:
+        if name_series(file.name) in series and (is_data_file(file) or file.suffix.lower() in ARCHIVE_SUFFIXES):
             path = locate_file(str(file))
             if remove_suffixes(path) not in stems:
                 yield path

@@ -11,7 +11,7 @@ from app_framework.database.files.compression import PIECE_BYTES
 from app_framework.database.files.formats import format_of
 from app_framework.database.model.source import unescape
 from app_framework.inference.files.file_groups import remove_periods, remove_suffixes
-from app_framework.inference.files.folder_tree import FolderTree
+from app_framework.inference.files.folder_tree import FolderTree, is_data_file
 from app_framework.inference.files.locations import is_folder
 
 ARCHIVE_SUFFIXES = frozenset({".zip", ".7z", ".rar", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".zst"})
@@ -42,10 +42,15 @@ def find_unsupported_files(locations: Iterable[str], read_paths: Collection[str]
     return sorted(found)
 
 
+def list_packed_files(file: Path) -> list[str]:
+    """Return the names of the data files in a zip archive; nothing for any other file."""
+    return [member.filename for member in _list_data_members(file)] if file.suffix.lower() == ".zip" else []
+
+
 def _list_other_files(folders: Iterable[Path]) -> Iterator[Path]:
     """Yield the files of unknown formats in some folders, and in the folders below them."""
     for folder in folders:
-        yield from (file for file in FolderTree.of(folder).files if not format_of(file.name))
+        yield from (file for file in FolderTree.of(folder).files if not is_data_file(file))
 
 
 def _list_data_members(file: Path) -> list[zipfile.ZipInfo]:

@@ -110,7 +110,7 @@ def retain_uses(study: TableStudy, uses: Mapping[ColumnKey, str]) -> TableStudy:
                 use = Use.LEVEL if role.column.distinct <= LEVEL_MEMBERS_MAX else Use.ID
             elif use in (Use.LEVEL, Use.FLAG):
                 continue
-            if use in _LASTING_USES and use is not role.role and role.column.is_number:
+            if use in _LASTING_USES and use is not role.role and role.column.is_number and not role.closing:
                 roles[name] = ColumnRole(role.column, use, "as when the files were first opened")
         tables.append(table if roles == table.roles else replace(table, roles=roles))
     return replace(study, roles=tables)
@@ -206,6 +206,8 @@ def list_text_columns(application: InferredApplication, table: Table) -> list[st
         if name == table.name:
             family = guessed.profile.columns[column].type.family
             is_code = conversion.type == "text" and family in ("float", "decimal") and column not in keys
+            if conversion.type == "number" and column in keys and table.columns.get(column) == "int64":
+                continue
             if is_code or (family == "text" and (conversion.template or column in table.columns)):
                 columns.append(column)
     return columns
@@ -238,7 +240,9 @@ def _choose_role(reader: Reader, table: TableProfile, column: ColumnProfile, wan
 def _list_expressions(cube: InferredCube) -> Iterator[tuple[dict[str, Any], str]]:
     """Yield the declarations that have an expression over rows, each with the key of the expression."""
     for body in cube.measures.values():
-        yield from ((body, key) for key, value in body.items() if key in AGGREGATIONS and isinstance(value, str))
+        yield from (
+            (body, key) for key, value in body.items() if key in (*AGGREGATIONS, "by") and isinstance(value, str)
+        )
     for dimension in cube.dimensions.values():
         for hierarchy in list_hierarchies(dimension).values():
             if "date" in hierarchy:

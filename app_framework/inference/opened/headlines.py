@@ -23,7 +23,7 @@ HEADLINES: Mapping[str, str] = {
     "overlap": "{files} added up, although they may cover the same data",
     "doubtful-row": "Rows that may be totals or notes are counted",
     "total": "A row that may be a total is counted",
-    "currencies": "Totals of {columns} mix several currencies",
+    "currencies": "Totals of {columns} are by currency",
     "spread-dates": "Day and month may be exchanged in {names}",
     "doubtful-notation": "Values of {columns} may be misread",
     "rounded": "Values of {columns} are rounded",

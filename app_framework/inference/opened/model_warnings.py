@@ -19,7 +19,7 @@ from app_framework.database.reading.file_sets import SHEET_COLUMN
 from app_framework.database.versions.history import DataView
 from app_framework.inference.currencies import JoinedColumns
 from app_framework.inference.files.file_comparison import FileComparison
-from app_framework.inference.files.file_groups import split_sheet
+from app_framework.inference.files.file_groups import remove_suffixes, split_sheet
 from app_framework.inference.files.file_level import find_file_column, hide_file_column
 from app_framework.inference.files.rename_advice import SEPARATION, show_file
 from app_framework.inference.files.sheets import drop_known_warnings, hide_sheet_column
@@ -27,7 +27,7 @@ from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.column_types import ConvertingReader, list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.opened.value_warnings import describe_currencies, describe_split_members
-from app_framework.inference.opened.warning_kinds import ModelWarning
+from app_framework.inference.opened.warning_kinds import Effect, ModelWarning
 from app_framework.inference.profile import Reader, profile_table
 from app_framework.inference.roles import Use
 from app_framework.inference.total_rows import describe_totals
@@ -106,7 +106,30 @@ class WarningFinder:
         of_files = [self._add_effect(warning, model, in_cubes) for warning in of_files]
         explained = {table for warning in of_files if warning.kind == "split-tables" for table in warning.tables}
         outside = self._describe_outside({*in_cubes, *explained}, inferred)
-        return [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
+        found = [*of_files, *outside, *await self._database.submit_job(check, CHECK_S_MAX).wait()]
+        return [replace(warning, stops=self._list_stopped(warning, model, in_cubes)) for warning in found]
+
+    def _list_stopped(self, warning: ModelWarning, model: CubeModel, in_cubes: Collection[str]) -> tuple[str, ...]:
+        """Return the tables of a cube whose rows may be counted twice, or lack a part of their series."""
+        tables = [*dict.fromkeys(join.table.name for join in model.joins.joins.values())]
+        concerned = [name for name in tables if name in warning.tables]
+        if warning.effect is Effect.REPEATED or warning.kind == "unread-sheets":
+            return (*concerned,)
+        if warning.kind == "missing-columns":
+            read = {
+                name.casefold()
+                for _, measure in _list_aggregates(model)
+                for path, name in measure.columns
+                if model.joins.joins[path].table.name in concerned and measure.kind != "count_distinct"
+            }
+            return () if read.isdisjoint(warning.lost) else (*concerned,)
+        if warning.kind == "split-tables":
+            # With the same name and another suffix, a file is the original of one that is read.
+            stems = {*map(remove_suffixes, self.files.list_paths(in_cubes))}
+            return () if stems.issuperset(map(remove_suffixes, warning.uncounted)) else (*concerned,)
+        if warning.kind == "outside":  # `table1.csv` and `table2.csv` alone are no series
+            return tuple(name for name in tables if self.files.count_namesakes(name, warning.uncounted) > 1)
+        return tuple(name for name in tables if name in warning.stops)
 
     def _add_effect(self, warning: ModelWarning, model: CubeModel, in_cubes: Collection[str]) -> ModelWarning:
         """Return a warning about files with what it means for a cube."""
@@ -237,11 +260,14 @@ class WarningFinder:
         """Yield the warnings about the columns that fields read as they are. The main table comes first."""
         plain = [measure for _, measure in _list_aggregates(model) if len(measure.columns) == 1]
         aggregations = {(name, measure.kind) for measure in plain for path, name in measure.columns if not path}
+        last = (measure for _, measure in _list_aggregates(model) if measure.kind == "last")
+        aggregations |= {(name, "last") for measure in last for path, name in measure.columns if not path}
         profiles = {roles.profile.name: roles.profile for roles in tables}
         joined = [
             JoinedColumns(
                 f"(SELECT {quote(join.alias)}.* FROM {tree.from_clause(tree.needed([join.path]))})",
                 profile.columns.values(),
+                join.path,
             )
             for join in tree.joins.values()
             if join.path and not join.flat and (profile := profiles.get(join.table.name))

@@ -18,13 +18,13 @@ from app_framework.database.model.load_warning import LoadWarning, log_load_warn
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
 from app_framework.inference.files.column_warnings import describe_missing_columns, describe_split_tables
-from app_framework.inference.files.file_groups import DataFile, columns_of
+from app_framework.inference.files.file_groups import DataFile, columns_of, name_series
 from app_framework.inference.files.folder_tree import FOLDERS_MAX, FolderTree
 from app_framework.inference.files.locations import is_folder, is_pattern
 from app_framework.inference.files.series import find_near_misses
 from app_framework.inference.files.sheets import split_workbooks
 from app_framework.inference.files.skipped_rows import count_skipped_rows, list_skipping_settings
-from app_framework.inference.files.unsupported_files import find_unsupported_files
+from app_framework.inference.files.unsupported_files import find_unsupported_files, list_packed_files
 from app_framework.inference.opened.warning_kinds import ModelWarning
 
 _NULL_WORDS = re.compile(r"`null-words: [^`]+`")
@@ -41,6 +41,8 @@ class OpenedFiles(FileSelection):
     patterns: Mapping[str, Sequence[str]] = field(default_factory=dict)  # the sources of the tables that may grow
     warnings: list[ModelWarning] = field(default_factory=list)  # those that are known before the load
     load_warnings: dict[str, list[ModelWarning]] = field(default_factory=dict)  # by table
+    skipped: Sequence[str] = ()  # the paths of the files that the user leaves out
+    is_saved: bool = False  # whether a configuration declares the tables, instead of options
     is_logged: bool = True  # whether the doubts of a load also go to the log
     # Rewrites the advice in a text about a table, for users who have options instead of a configuration.
     write_advice: Callable[[str, str], str] = field(default=lambda text, _: text)
@@ -111,18 +113,18 @@ class OpenedFiles(FileSelection):
         """Return the columns by which further files of a table are recognised."""
         return sorted(columns_of(self.groups[table]))
 
-    def check_files(self, used: Collection[str], *, is_saved: bool) -> None:
+    def check_files(self, used: Collection[str]) -> None:
         """Add the warnings about missing columns, split tables, skipped rows and files that are not read.
 
         Args:
             used: the tables whose column names a model relies on.
-            is_saved: whether a configuration declares the tables.
         """
         for name, group in self.groups.items():
             of_files = describe_missing_columns(name, group)
             self.warnings += of_files or describe_missing_columns(name, self.list_sheets(name))
-        self.warnings += describe_split_tables(self.groups, used, self.tables if is_saved else {})
+        self.warnings += describe_split_tables(self.groups, used, self.tables if self.is_saved else {})
         self.warnings += self._describe_skipped_rows()
+        self.warnings += self._describe_skipped_files()
         self.warnings += self._describe_unsupported_files()
         self.warnings += self._describe_near_misses()
         self.warnings += self._describe_unsearched_folders()
@@ -132,10 +134,18 @@ class OpenedFiles(FileSelection):
         return [file.path for name in (self.groups if tables is None else tables) for file in self.groups.get(name, ())]
 
     def warn_of_unread(self, paths: Iterable[str], text: str, former_parts: Sequence[str] = ()) -> ModelWarning:
-        """Return a warning about some files that are not read."""
+        """Return a warning about some files that are not read. It stops the tables whose files are named like them."""
         unread = tuple(sorted({*paths}))
         facts = tuple(Path(path).name for path in unread)
-        return ModelWarning("unread-files", text, facts, uncounted=unread, former_parts=(*former_parts,))
+        contents = [*unread, *(name for path in unread for name in list_packed_files(Path(path)))]
+        stops = tuple(table for table in self.groups if self.count_namesakes(table, contents))
+        return ModelWarning("unread-files", text, facts, uncounted=unread, stops=stops, former_parts=(*former_parts,))
+
+    def count_namesakes(self, table: str, paths: Iterable[str]) -> int:
+        """Return the number of a table's files whose names differ from one of some others only in their periods."""
+        read = self.list_paths([table])
+        series = {name_series(path) for path in paths if path not in read}  # other sheets are other tables
+        return sum(name_series(path) in series for path in read)
 
     def name_unread(self, paths: Iterable[str]) -> str:
         """Return the beginning of a warning about some files that are not read."""
@@ -154,7 +164,7 @@ class OpenedFiles(FileSelection):
         return replace(table, source=table.source and replace(table.source, _patterns=patterns))
 
     def _describe_near_misses(self) -> Iterator[ModelWarning]:
-        if missed := [*find_near_misses(filter(is_pattern, self.locations), self.list_paths())]:
+        if missed := {*find_near_misses(filter(is_pattern, self.locations), self.list_paths())} - {*self.skipped}:
             hint = "Put such a file beside the others, with the same format and suffix"
             yield self.warn_of_unread(missed, f"{self.name_unread(missed)}, because no pattern matches. {hint}")
 
@@ -186,9 +196,15 @@ class OpenedFiles(FileSelection):
                 subject = f"1 row of {files} is" if total == 1 else f"{total:,} rows of {files} are"
                 yield ModelWarning("skipped", f"{subject} skipped ({causes})", facts, (name,))
 
+    def _describe_skipped_files(self) -> Iterator[ModelWarning]:
+        if self.skipped:
+            text = f"{self.name_unread(self.skipped)}, as you have chosen"
+            facts = tuple(Path(path).name for path in self.skipped)
+            yield ModelWarning("skipped", text, facts, is_minor=True, uncounted=(*self.skipped,))
+
     def _describe_unsupported_files(self) -> Iterator[ModelWarning]:
         read = self.list_paths()
-        if unsupported := find_unsupported_files(self.locations, read):
+        if unsupported := find_unsupported_files(self.locations, [*read, *self.skipped]):
             names = shorten_paths([*read, *unsupported])
             subject = "may hold data, but is" if len(unsupported) == 1 else "may hold data, but are"
             hint = "Unpack archives and move them away, and save other formats as CSV, JSON, Parquet or a spreadsheet"

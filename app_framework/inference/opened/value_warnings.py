@@ -9,8 +9,10 @@ from collections.abc import Collection, Iterator, Sequence
 from app_framework.database.files.errors import join_names, setting
 from app_framework.database.model.datatype import VARCHAR
 from app_framework.database.model.quoting import quote
+from app_framework.inference.column_words import QUANTITIES, STOCKS, has_word
 from app_framework.inference.currencies import JoinedColumns, find_mixed_currencies
 from app_framework.inference.model import TableRoles
+from app_framework.inference.opened.currency_guards import CurrencyColumn
 from app_framework.inference.opened.warning_kinds import ModelWarning
 from app_framework.inference.profile import Reader
 from app_framework.inference.roles import Use
@@ -21,24 +23,36 @@ EXAMPLE_CHARS_MAX = 60
 def describe_currencies(
     reader: Reader, roles: TableRoles, joined: Sequence[JoinedColumns], aggregations: Collection[tuple[str, str]]
 ) -> Iterator[ModelWarning]:
-    """Yield a warning for each column with several currencies, if measures aggregate the amounts beside it.
+    """Yield a warning for each column with several currencies. It is a note if no measure shows the amounts beside it.
 
-    `aggregations` has the column and the kind of each measure.
+    `aggregations` has the column and the kind of each visible measure.
     """
     table = roles.profile.name
     aggregated = {name for name, _ in aggregations}
-    summed = {name for name, kind in aggregations if kind == "sum"}
+    summed = {name for name, kind in aggregations if kind in ("sum", "last")}
     for mixed in find_mixed_currencies(reader, table, roles.roles.values(), joined, summed):
         obvious = [name for name in mixed.amounts if name in aggregated]
-        if amounts := [*obvious, *mixed.further]:
-            text = (
-                f"column {mixed.column!r} has several currencies ({join_names(mixed.codes)}), so totals of"
-                f" {', '.join(amounts)} mix them. Group or filter by {mixed.column}"
-            )
+        shown = [*obvious, *mixed.further]
+        amounts = shown or [*mixed.amounts]
+        cause = f"column {mixed.column!r} has several currencies ({join_names(mixed.codes)}), so totals of"
+        advice = f"Group or filter by {mixed.column}"
+        guarded = frozenset(name.casefold() for name in (*mixed.amounts, *mixed.further))
+        numbers = (role.column for role in roles.roles.values() if role.column.is_number)
+        factors = frozenset(
+            column.name.casefold() for column in numbers if not has_word(column.words, QUANTITIES | STOCKS)
+        )
+        yield ModelWarning(
+            "currencies",
+            f"{cause} {', '.join(amounts)} are empty where they would mix them. {advice}",
             # The amounts are nested, so that no present id is also the former id of a warning about more of them.
-            facts = (table, mixed.column, amounts)
-            former = (table, mixed.column, *obvious) if obvious else ()
-            yield ModelWarning("currencies", text, facts, (table,), columns=(*amounts,), former_facts=former)
+            (table, mixed.column, amounts, sorted(mixed.codes)),
+            (table,),
+            is_minor=not shown,
+            columns=(*amounts,),
+            currency=CurrencyColumn(table, (*mixed.path, mixed.column), guarded, factors - guarded),
+            former_facts=((table, mixed.column, amounts), (table, mixed.column, *obvious))[: 1 + bool(obvious)],
+            other_texts=(f"{cause} {', '.join(amounts)} mix them. {advice}",),
+        )
 
 
 def describe_split_members(

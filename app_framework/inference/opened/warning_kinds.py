@@ -9,6 +9,8 @@ from datetime import date
 from enum import IntEnum
 from hashlib import sha256
 
+from app_framework.inference.opened.currency_guards import CurrencyColumn
+
 
 class Effect(IntEnum):
     """The effect of a doubt on the numbers, the worst first. Pages never fold away the first four."""
@@ -45,12 +47,16 @@ class ModelWarning:
     tables: tuple[str, ...] = ()  # the tables that it reveals something about; empty if it may concern any
     is_minor: bool = False  # whether it changes no total
     columns: tuple[str, ...] = ()  # the columns that it is about, where another check or its headline needs them
+    lost: tuple[str, ...] = ()  # those of them that files lack without leave, and that no series has gained since
     lacks_amounts: bool = False  # whether files lack one of these that is added up
     uncounted: tuple[str, ...] = ()  # the paths of the files whose rows are not in the cube
     gaps: tuple[tuple[date, date], ...] = ()  # the first and the last day of each period without its file
     files: tuple[str, ...] = ()  # the names of the files or sheets that were compared
     rows: int = 0  # the number of rows that it is about, where its headline needs it
-    former_facts: tuple[object, ...] = ()  # those with which release 0.10 has stored it as accepted, if they differ
+    stops: tuple[str, ...] = ()  # the tables that cubes do not read until it is accepted, which makes it a question
+    removable: tuple[str, ...] = ()  # the paths of the files or sheets without any one of which it would end
+    currency: CurrencyColumn | None = None  # the currencies by which amounts stay apart until it is accepted
+    former_facts: tuple[tuple[object, ...], ...] = ()  # those with which earlier releases have stored it as accepted
     # Earlier releases have stored accepted warnings as texts. When you reword one, keep its old text here.
     other_texts: tuple[str, ...] = ()
     former_parts: tuple[str, ...] = ()  # the texts of the warnings that it replaces together
@@ -61,9 +67,9 @@ class ModelWarning:
         return self._write_id(self.facts)
 
     @property
-    def former_id(self) -> str:
-        """Its identity in release 0.10."""
-        return self._write_id(self.former_facts or self.facts)
+    def former_ids(self) -> list[str]:
+        """Its other identities in earlier releases."""
+        return [self._write_id(facts) for facts in self.former_facts if facts != self.facts]
 
     def _write_id(self, facts: tuple[object, ...]) -> str:
         digest = sha256(json.dumps(facts, default=str).encode()).hexdigest()

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import re
+import shlex
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -71,6 +73,18 @@ def query(client: httpx.Client, *measures: str, **others: object) -> Any:
     response = client.post(f"/cubes/{find_cube(client)}/query", json={"measures": measures, **others})
     assert response.is_success, response.text
     return response.json()["rows"]
+
+
+def refuse(client: httpx.Client, measure: str = "amount") -> str:
+    """Return the questions with which a query is refused."""
+    response = client.post(f"/cubes/{find_cube(client)}/query", json={"measures": [measure]})
+    assert (response.status_code, response.json().get("retryable")) == (503, False), response.text
+    return str(response.json()["detail"])
+
+
+def list_options(text: str, name: str) -> list[list[str]]:
+    """Return the options of each choice in a text that begins with some option."""
+    return [shlex.split(found) for found in re.findall(f"open the files with ({name} .*)", text)]
 
 
 def save_view(client: httpx.Client) -> None:

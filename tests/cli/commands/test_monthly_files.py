@@ -1,4 +1,4 @@
-"""A folder of exports over time: its total is right, or a warning names the file that makes it wrong."""
+"""A folder of exports over time: its total is right, or a question or a warning names the file that is amiss."""
 
 from __future__ import annotations
 
@@ -17,13 +17,24 @@ import yaml
 from app_framework.cli.opened_state import OpenedState
 from app_framework.inference.files import folder_tree
 from app_framework.inference.files.data_files import open_tables
-from tests.cli.commands.opened_files import correct, list_warnings, opened as opened, query, read, run_saved
+from tests.cli.commands.opened_files import (
+    correct,
+    find_cube,
+    list_options,
+    list_warnings,
+    opened as opened,
+    query,
+    read,
+    refuse,
+    run_saved,
+)
 
 pytestmark = pytest.mark.slow
 
 Open = Callable[..., str]
 HARMLESS = ("new", "re-saved", "respelled", "late")
 FAULTS = ("corrected", "repriced", "overlapping", "renamed", "nested", "status", "empty", "short", "padded", "skipped")
+ASKED = ("corrected", "repriced", "overlapping", "renamed", "nested", "status")
 EVENTS = (*HARMLESS, *FAULTS)
 
 
@@ -63,9 +74,15 @@ def sum_months(client: httpx.Client) -> tuple[dict[int, float], str]:
     return {row[-2]: row[-1] for row in rows}, " ".join(list_warnings(client))
 
 
+def sum_or_ask(client: httpx.Client) -> tuple[dict[int, float], str]:
+    """Return the totals with the warnings, or else no totals and the questions."""
+    is_open = "questions" in client.get(f"/studio/cubes/{find_cube(client)}/overview?format=json").json()
+    return ({}, refuse(client)) if is_open else sum_months(client)
+
+
 def start_shop() -> tuple[dict[int, float], str]:
     with run_saved(Path("shop").absolute()) as client:
-        return sum_months(client)
+        return sum_or_ask(client)
 
 
 def deliver(event: str, months: list[pd.DataFrame], rng: random.Random) -> str:
@@ -133,8 +150,9 @@ def test_after_each_of_twelve_months_the_total_is_right_or_a_warning_names_the_f
         culprit = deliver(event, months, rng)
         if month == 1:
             opened("sales", "--save", "shop")
-        totals, warnings = start_shop() if is_saved else read(opened, "sales", visit=sum_months)[1]
+        totals, warnings = start_shop() if is_saved else read(opened, "sales", visit=sum_or_ask)[1]
         if culprit:
+            assert (not totals) == (event in ASKED), event
             assert Path(culprit).name in warnings, event
             if event == "skipped":
                 Path(f"sales/2024/sales-2024-{month + 1:02}.csv").unlink()
@@ -152,9 +170,11 @@ def test_the_level_file_separates_files_that_are_added_up(opened: Open) -> None:
     export(actual, "figures/actual.csv")
     export(budget, "figures/budget.csv")
     export(make_month(2), "figures/outlook.csv")
-    printed, rows = read(opened, "figures", visit=lambda client: query(client, "amount", levels=["file"]))
+    printed = opened("figures")
+    (options,) = list_options(printed, "--accept")
+    rows = read(opened, "figures", *options, visit=lambda client: query(client, "amount", levels=["file"]))[1]
     assert rows[:2] == [["actual.csv", actual.amount.sum()], ["budget.csv", budget.amount.sum()]]
-    (warning,) = re.findall("warning: .*\n  (.*)", printed)
+    (warning,) = re.findall("added up[?]\n  (.*)", printed)
     assert warning == (
         "actual.csv and budget.csv are added up, although their periods overlap. To tell them apart, group or filter"
         " by the level File"
@@ -166,7 +186,10 @@ def test_shared_rows_are_counted_across_notations_and_columns_but_not_within_a_f
     january = make_month(1).assign(file="own")
     export(pd.concat([january, january.head(2)]), "sales/1.csv")
     export(pd.concat([make_month(2), january.tail(5)]).assign(note="x"), "sales/2.csv", sep=";", decimal=",")
-    printed, rows = read(opened, "sales", visit=lambda client: query(client, "sales", levels=["file_2"]))
+    printed = opened("sales")
+    assert list_options(printed, "--skip") == [], "each file has rows of its own"
+    (options,) = list_options(printed, "--accept")
+    rows = read(opened, "sales", *options, visit=lambda client: query(client, "sales", levels=["file_2"]))[1]
     assert rows == [["1.csv", 30], ["2.csv", 33]]
     assert "1.csv and 2.csv share 5 rows, which are counted twice" in printed
 
@@ -195,11 +218,12 @@ def test_the_advice_for_a_renamed_column_can_be_pasted(opened: Open) -> None:
 def test_a_series_that_the_shell_has_listed_grows(opened: Open, name: str) -> None:
     assert "will also read new files" in opened(*export_months(1, 2, name=name), "--save", "shop")
     export_months(11, name=name)
+    assert [*start_shop()[0]] == [1, 2, 11]
     deeper = Path(name.format(12))
     export(make_month(12), str(deeper.parent / "unpacked" / deeper.name))
-    totals, warnings = start_shop()
-    assert [*totals] == [1, 2, 11]
-    assert f"unpacked/{deeper.name} is not read" in warnings
+    totals, questions = start_shop()
+    assert not totals
+    assert f"unpacked/{deeper.name} is not read" in questions
 
 
 @pytest.mark.usefixtures("folder")
@@ -212,10 +236,13 @@ def test_a_fixed_list_without_a_file_column_reads_nothing_more_and_warns(opened:
     export(pd.concat([make_month(2), make_month(1).tail(3)]), names[1])
     export(make_month(4), "sales/latest.csv")
     Path("sales/staff.csv").write_text("name,age\nAna,30\n")
+    questions = start_shop()[1]
+    assert "sales-2024-01.csv and sales-2024-02.csv share 3 rows" in questions
+    accepted = re.findall("shared-rows-[0-9a-f]+", questions)
+    edit_application(lambda document: document["opened"].update({"accepted-warnings": accepted}))
     totals, warnings = start_shop()
     assert [*totals] == [1, 2]
     assert warnings.startswith("latest.csv, sales-2024-03.csv are not read")
-    assert "sales-2024-01.csv and sales-2024-02.csv share 3 rows" in warnings
 
 
 @pytest.mark.usefixtures("folder")
@@ -234,7 +261,7 @@ def test_other_dates_neither_hide_nor_feign_a_repeated_period(
     for number, (name, month) in enumerate(months.items(), 1):
         rows = make_month(month, number).assign(exported=f"2024-06-0{number}", born=["1960-01-01", "1999-01-01"] * 14)
         export(rows.assign(due=rows.day + pd.to_timedelta([0, 10] * 14, unit="D")), f"sales/{name}.csv")
-    assert re.findall("warning: .*\n  (.*) are added up", opened("sales")) == named
+    assert re.findall("added up[?]\n  (.*) are added up", opened("sales")) == named
 
 
 def test_the_search_for_deeper_files_ends_and_says_so(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:

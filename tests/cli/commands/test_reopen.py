@@ -100,9 +100,9 @@ def test_files_of_unsupported_formats_are_named_until_their_rows_are_read(folder
     with zipfile.ZipFile(data / "Download (1).ZIP", "w") as archive:
         archive.write(folder / "february.csv", "export/february.csv")
         archive.writestr("__MACOSX/export/._february.csv", "")
-    write_month(data / "Sales 2024-03.txt", 3)
+    write_month(data / "Sales 2024-03.xml", 3)
     (data / "april.tar.gz").write_bytes(b"not downloaded yet")
-    expected = "Download (1).ZIP, Sales 2024-03.txt, april.tar.gz may hold data, but are not read. Unpack archives"
+    expected = "Download (1).ZIP, Sales 2024-03.xml, april.tar.gz may hold data, but are not read. Unpack archives"
     with run_saved(folder / "shop") as client:
         (warning,) = list_warnings(client)
     assert warning.startswith(expected)
@@ -145,16 +145,15 @@ def test_a_pattern_and_a_folder_of_folders_stay_what_they_are(
 def test_a_saved_application_reads_the_sheets_of_a_new_workbook(folder: Path, opened: Open) -> None:
     def write_workbook(month: int) -> None:
         with xlsxwriter.Workbook(folder / f"books {month}.xlsx") as book:
-            book.add_worksheet("Sales").write_column(0, 0, ["amount", month, 10, 20.5, 7])
+            book.add_worksheet("Sales").write_column(0, 0, ["amount", month, 10 * month, 20.5 * month, 7 * month])
             book.add_worksheet("Staff").write_column(0, 0, ["age", 30 + month, 41])
 
     write_workbook(1)
     opened(".", "--save", "shop")
     write_workbook(2)
     with run_saved(folder / "shop") as client:
-        assert query(client, "amount") == [[78]]
-        shared, outside = list_warnings(client)
-    assert shared.startswith("books 1.xlsx and books 2.xlsx share 3 rows")
+        assert query(client, "amount") == [[115.5]]
+        (outside,) = list_warnings(client)
     assert outside.startswith("The table Staff (books 1.xlsx, books 2.xlsx) is not in the cube")
 
 

@@ -20,6 +20,7 @@ from app_framework import open_cube
 from app_framework.cli.file_settings import read_settings
 from app_framework.database import Database
 from app_framework.database.loading.start_plan import RefusedStartError
+from app_framework.errors import UserError
 from app_framework.inference.files.data_files import open_tables
 from app_framework.inference.opened.headlines import HEADLINES
 from app_framework.inference.opened.warning_kinds import EFFECTS, ModelWarning
@@ -63,6 +64,7 @@ FOLDERS: dict[str, tuple[Files, list[str]]] = {
         ["Values of amount are read as text, not as numbers or dates"],
     ),
 }
+QUESTIONS = {"copy": ["Should these rows count more than once?"] * 2, "versions": ["Should these files be added up?"]}
 
 
 def write_folder(folder: Path, files: Files) -> Path:
@@ -79,7 +81,8 @@ def write_workbook(file: Path, sheets: Files) -> Path:
 
 
 def list_headlines(printed: str) -> list[str]:
-    return [line.replace("sheet", "file") for line in re.findall("^warning: (.*)", printed, re.MULTILINE)]
+    lines = re.findall(r"^(?:warning: |(?=Should))(.*)", printed, re.MULTILINE)
+    return [line.replace("sheet", "file") for line in lines]
 
 
 def read_warnings(client: Any) -> Any:
@@ -100,12 +103,17 @@ def test_files_sheets_pages_and_notebooks_have_the_same_warnings(
     files, headlines = FOLDERS[name]
     folder = write_folder(tmp_path / "sales", files)
     printed, page = read(opened, str(folder), visit=read_warnings)
-    assert list_headlines(printed) == [*page.get("headlines", {}).values()] == headlines
+    assert [*page.get("headlines", {}).values()] == headlines
     assert all(warning["text"][1:-1] in printed for warning in page["warnings"])
     workbook = write_workbook(tmp_path / "sales.xlsx", files)
-    assert list_headlines(opened(str(workbook), "--set", "sheet=*")) == headlines
-    with open_cube(folder):
-        assert list_headlines(capsys.readouterr().out) == headlines
+    shown = QUESTIONS.get(name, headlines)
+    assert list_headlines(printed) == list_headlines(opened(str(workbook), "--set", "sheet=*")) == shown
+    try:
+        with open_cube(folder):
+            printed = capsys.readouterr().out
+    except UserError as error:
+        printed = str(error)
+    assert list_headlines(printed) == shown
 
 
 def test_a_sheet_with_the_table_in_one_column_is_not_left_out(tmp_path: Path) -> None:
@@ -283,7 +291,7 @@ def test_a_number_that_is_switched_to_a_sum_mixes_currencies(opened: Opened, tmp
         return list_warnings(client)
 
     (text,) = read(opened, str(folder), visit=switch)[1]
-    assert "totals of value mix them" in text
+    assert "totals of value are empty" in text
 
 
 def test_a_warning_that_names_more_amounts_stays_accepted_by_its_former_id(tmp_path: Path) -> None:
@@ -330,12 +338,12 @@ def test_a_running_balance_is_in_doubt_and_can_be_switched(opened: Opened, tmp_p
     assert re.search(r"in doubt +Average revenue: not summed, because .* running balance", " ".join(printed.split()))
 
 
-@pytest.mark.parametrize("is_stored_earlier", [False, True])
+@pytest.mark.parametrize("former", [None, 0, 1])
 def test_an_accepted_warning_returns_when_another_sum_mixes_currencies(
     opened: Opened,  # noqa: F811
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
-    is_stored_earlier: bool,
+    former: int | None,
 ) -> None:
     rows = (f"{('EUR', 'JPY')[row % 2]},{row % 7}.5,{row % 9}.25" for row in range(40))
     folder = write_folder(tmp_path / "sales", {"sales": ["currency,amount,value", *rows]})
@@ -350,11 +358,11 @@ def test_an_accepted_warning_returns_when_another_sum_mixes_currencies(
         return list_warnings(client)
 
     with monkeypatch.context() as patch:
-        if is_stored_earlier:
-            patch.setattr(ModelWarning, "id", ModelWarning.former_id)
+        if former is not None:
+            patch.setattr(ModelWarning, "id", property(lambda warning: warning.former_ids[former]))
         read(opened, str(folder), visit=accept)
     (text,) = read(opened, str(folder), visit=switch)[1]
-    assert "totals of amount, value mix them" in text
+    assert "totals of amount, value are empty" in text
     assert read(opened, str(folder), visit=list_warnings)[1] == [text]
 
 

@@ -33,6 +33,8 @@ const defaultsFor = (define) => {
   const measures = [...sums, ...cube.overview.measures].slice(0, MEASURES_FIRST);
   return { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, measures, by: null, define: {} };
 };
+// Only a cube with several currencies pays for their script.
+const { AmountsByCurrency } = cube.currencies ? await import("./currencies.js") : {};
 const listMeasures = (fields) => [...fields.values()].filter(({ role, visible, type }) => role === "measure" && visible && isNumeric(type));
 const listLevels = (fields) => [...fields.values()].filter(({ role, visible, slicing, measured, elements }) => role === "level" && visible && !slicing && !measured && !elements);
 const addressOf = (next) => writeState(next, defaultsFor(next.define));
@@ -46,7 +48,8 @@ const say = (name, text, ...more) => {
   one(name).replaceChildren(text, ...more);
   one(name).hidden = !text;
 };
-const rankedBy = () => (state.measures.includes(state.by) ? state.by : state.measures[0]);
+const isByCurrency = (name) => Object.hasOwn(cube.currencies ?? {}, name);
+const rankedBy = () => (state.measures.includes(state.by) ? state.by : state.measures.find((name) => !isByCurrency(name)) ?? state.measures[0]);
 
 // The layout of a pivot table with the page's filters and period.
 const layoutOf = (values, more = {}) => {
@@ -88,7 +91,8 @@ const load = async (signal, hasNewData) => {
   const ranked = new Map(lists.map((each) => [each, layoutOf([measureFor(each.field.name)])]));
   const { queries, read } = planFigures(cube, layout, state.period, plan);
   const withChoice = lists.filter((each) => each.queryOfChosen(ranked.get(each)));
-  const ofLists = [...lists.map((each) => each.queryFor(ranked.get(each))), ...withChoice.map((each) => each.queryOfChosen(ranked.get(each)))].map((query) => ({ cube, query }));
+  const byCurrency = [...figures.values()].map(({ amounts }) => amounts).filter(Boolean);
+  const ofLists = [...lists.map((each) => each.queryFor(ranked.get(each))), ...withChoice.map((each) => each.queryOfChosen(ranked.get(each))), ...byCurrency.map((each) => each.queryFor(layoutOf([each.measure])))].map((query) => ({ cube, query }));
   let answers = [];
   // On a large cube, the key figures of a click do not wait for the lists.
   if (isSlow && !hasNewData) {
@@ -101,7 +105,9 @@ const load = async (signal, hasNewData) => {
   if (!answers.length || !areOfOneVersion(answers)) answers = await askAll([...queries, ...ofLists], signal, known);
   signal.throwIfAborted();
   isSlow = answers.some(({ elapsed_ms: elapsed }) => elapsed > SLOW_MS);
-  showFigures(read(answers.slice(0, queries.length)));
+  const shown = read(answers.slice(0, queries.length));
+  showFigures(shown);
+  byCurrency.forEach((each, at) => each.show(answers.at(at - byCurrency.length), shown.figures.find(({ field }) => field.name === each.measure).total));
   lists.forEach((each, at) => each.show(answers[queries.length + at], ranked.get(each), withChoice.includes(each) ? answers[queries.length + lists.length + withChoice.indexOf(each)] : null, rankedBy()));
   const marked = answers.find(({ partial }) => partial);
   say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
@@ -112,7 +118,10 @@ const load = async (signal, hasNewData) => {
 
 const fail = (error) => {
   if (error.status === undefined && !(error instanceof PeriodError)) console.error(error);
-  for (const { figure } of figures.values()) figure.clear();
+  for (const { figure, amounts } of figures.values()) {
+    figure.clear();
+    amounts?.show({}, null);
+  }
   for (const each of rankings.values()) each.show({ message: "" }, layoutOf([rankedBy()]), null, rankedBy());
   const reset = !error.isPassing && location.hash.length > 1 ? [" ", el("button", { type: "button", onclick: () => change(defaultsFor({})) }, "Reset")] : [];
   say("problem", `${describeAway(error)}${error.isPassing ? " Retrying automatically." : ""}`, ...reset);
@@ -142,7 +151,8 @@ const createFigure = (name) => {
   const { caption, description } = cube.fields.get(name);
   const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, drawLabel(splitterOfCaptions(cube.fields)(caption)))];
   figure.change.after(drawDoubt(cube, name, keepFigures) ?? "");
-  return { figure, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), figure.element) };
+  const amounts = isByCurrency(name) ? new AmountsByCurrency(cube, name, (level, member) => filters.set(level, [member])) : null;
+  return { figure, amounts, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), amounts?.element ?? null, figure.element) };
 };
 const createRanking = (level) => new Ranking(cube, level, (member) => filters.set(level, toggleMember(entryOf(state.where, level), member)));
 
@@ -166,6 +176,7 @@ const change = (next, { keepAddress = false } = {}) => {
 const showLinks = () => {
   try {
     for (const [name, { link }] of figures) link.href = addressOfPivot(cube.name, overTime([name]));
+    for (const [name, { amounts }] of figures) amounts?.link.setAttribute("href", addressOfPivot(cube.name, layoutOf([name], { rows: [amounts.level] })));
     for (const [level, each] of rankings) each.linkTo(addressOfPivot(cube.name, byLevel(level)));
     one("to-pivot").href = addressOfPivot(cube.name, { ...overTime(state.measures), chart: null });
   } catch {

@@ -20,6 +20,15 @@ export const readWarnings = async (cube) => {
   }
 };
 
+// Accepts or restores the warnings with some ids.
+export const changeWarnings = async (cube, change, ids) => {
+  for (let first = 0; first < ids.length; first += IDS_MAX) {
+    const body = JSON.stringify({ [change]: ids.slice(first, first + IDS_MAX) });
+    const response = await request(`/studio/cubes/${encodeURIComponent(cube)}/application`, { method: "PATCH", headers: { "Content-Type": "application/json" }, body });
+    if (!response.ok) throw new Error((await response.json()).detail);
+  }
+};
+
 // Returns a button that accepts or restores some warnings, if the reader may. `onChange` shows the new state.
 const makeButton = (cube, warnings, text, label, change, onChange) => {
   const ids = warnings.map(({ id }) => id).filter(Boolean);
@@ -27,12 +36,10 @@ const makeButton = (cube, warnings, text, label, change, onChange) => {
   const problem = el("span", { class: "refusal" });
   const send = async () => {
     try {
-      for (let first = 0; first < ids.length; first += IDS_MAX) {
-        const body = JSON.stringify({ [change]: ids.slice(first, first + IDS_MAX) });
-        const response = await request(`/studio/cubes/${encodeURIComponent(cube)}/application`, { method: "PATCH", headers: { "Content-Type": "application/json" }, body });
-        if (!response.ok) throw new Error((await response.json()).detail);
-      }
-      await onChange();
+      await changeWarnings(cube, change, ids);
+      // These change the figures, or whether there are any.
+      if (warnings.some(({ changes_figures: changesFigures }) => changesFigures)) location.reload();
+      else await onChange();
     } catch (error) {
       problem.replaceChildren(el("span", { role: "alert" }, error instanceof Error ? error.message : ""));
     }
@@ -59,7 +66,7 @@ const drawKind = (cube, entries, headline, onChange) => {
   if (!headline) return entries.map(({ text }) => el("p", { class: "warning" }, text));
   const texts = el("ul", { tabindex: 0, "aria-label": headline }, entries.map(({ text }) => el("li", {}, text)));
   const folded = el("details", {}, el("summary", { class: "warning" }, headline), texts);
-  return el("div", { class: "warning-line" }, folded, makeButton(cube, entries, headline, "Accept", "acceptWarnings", onChange));
+  return el("div", { class: "warning-line" }, folded, makeButton(cube, entries, headline, entries[0].kind === "currencies" ? "Add up anyway" : "Accept", "acceptWarnings", onChange));
 };
 
 // Returns the worst kinds of warnings, which come first, above a disclosure with the others and the files. `action` is a button below the warnings.
