@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS
@@ -102,9 +102,11 @@ class FileOverlaps:
         shared = self._find_shared_rows(reader, rows, self._columns)
         by_id = [*self._find_shared_ids(reader, rows, periods, shared)]
         copies = [*shared[:SETS_MAX], *by_id[:SETS_MAX]]
+        replaced = _list_replaced(shared, by_id, periods.sizes)
+        of_rows = self._describe_shared("shared-rows", shared, replaced)
         return [
-            *self._describe_shared("shared-rows", shared, _list_replaced(shared, by_id, periods.sizes)),
-            *self._describe_shared("shared-ids", by_id, _list_replaced(shared, by_id, periods.sizes)),
+            *(replace(own, are_copies={*map(periods.sizes.get, own.files)} == {own.rows}) for own in of_rows),
+            *self._describe_shared("shared-ids", by_id, replaced),
             *self._describe_periods(reader, rows, periods, copies, misdated),
         ]
 

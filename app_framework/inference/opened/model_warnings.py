@@ -113,6 +113,8 @@ class WarningFinder:
         """Return the tables of a cube whose rows may be counted twice, or lack a part of their series."""
         tables = [*dict.fromkeys(join.table.name for join in model.joins.joins.values())]
         concerned = [name for name in tables if name in warning.tables]
+        if warning.are_copies and all(self.files.allows_copies(name) for name in concerned):
+            return ()
         if warning.effect is Effect.REPEATED or warning.kind == "unread-sheets":
             return (*concerned,)
         if warning.kind == "missing-columns":

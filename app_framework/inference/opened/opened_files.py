@@ -70,6 +70,8 @@ class OpenedFiles(FileSelection):
             text = shorten(warning.text if len(self.tables) == 1 else f"table {table}: {warning.text}")
             facts = (table, *map(shorten, warning.facts))
             found = ModelWarning(warning.kind, text, facts, (table,), columns=(warning.column,))
+            if warning.kind == "skipped":  # a total that adds up
+                found = replace(found, is_minor=True)
             if warning.kind == "text-column":
                 found = replace(found, other_texts=(self._write_former_text(table, text, warning.facts[2:]),))
             self.load_warnings[table].append(self.add_options(found))
@@ -92,6 +94,11 @@ class OpenedFiles(FileSelection):
         if table not in self._sheets:
             self._sheets[table] = split_workbooks(self.tables[table], self.groups.get(table, ()))
         return self._sheets[table]
+
+    def allows_copies(self, table: str) -> bool:
+        """Return whether the settings of a table say that files with the same rows all count."""
+        source = self.tables[table].source
+        return source is not None and bool(source.settings.over(self.tables[table].settings).allow_duplicate_files)
 
     def list_warnings(self) -> list[ModelWarning]:
         """Return the doubts about the files and about their load."""

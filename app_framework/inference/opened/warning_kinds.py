@@ -55,6 +55,7 @@ class ModelWarning:
     rows: int = 0  # the number of rows that it is about, where its headline needs it
     stops: tuple[str, ...] = ()  # the tables that cubes do not read until it is accepted, which makes it a question
     removable: tuple[str, ...] = ()  # the paths of the files or sheets without any one of which it would end
+    are_copies: bool = False  # whether its files have exactly the same rows
     currency: CurrencyColumn | None = None  # the currencies by which amounts stay apart until it is accepted
     former_facts: tuple[tuple[object, ...], ...] = ()  # those with which earlier releases have stored it as accepted
     # Earlier releases have stored accepted warnings as texts. When you reword one, keep its old text here.

@@ -111,9 +111,9 @@ def test_a_copy_stops_every_interface_with_the_text_of_the_terminal(opened: Open
     printed, text = read(opened, "sales", visit=visit)
     assert text in printed
     assert "warning:" not in printed
-    choices = [*list_options(text, "--skip"), *list_options(text, "--accept")]
+    choices = [*list_options(text, "--skip"), *list_options(text, "--accept"), ["--set", "allow-duplicate-files=true"]]
     totals = [read(opened, "sales", *options, visit=add_up)[1] for options in choices]
-    assert totals == [TOTAL, TOTAL, TOTAL + make_month(1).amount.sum()]
+    assert totals == [TOTAL, TOTAL, *[TOTAL + make_month(1).amount.sum()] * 2]
 
 
 @pytest.mark.slow
@@ -240,6 +240,18 @@ def test_each_answer_about_a_row_that_may_be_a_total_gives_its_total(opened: Ope
     text = read(opened, "sales.csv", visit=refuse)[1]
     answers = [shlex.split(found[0]) for found in OPTIONS.finditer(text)]
     assert {read(opened, "sales.csv", *answer, visit=add_up)[1] for answer in answers} == {1335, 2 * 1335}
+
+
+@pytest.mark.slow
+def test_a_doubt_about_a_column_names_the_option_and_the_argument_for_its_table(months: Path) -> None:
+    export("sales-03.csv", make_month(3).assign(amount=["#REF!", *[1] * 27]))
+    export("regions.csv", pd.DataFrame({"region": ["north", "south"], "manager": ["Ada", "Bo"]}))
+    with pytest.raises(UserError, match="#REF!") as refused:
+        open_cube(months)
+    settings = ast.literal_eval(re.findall(r"settings=(\[.*?\]'\]|\[.*?\])", str(refused.value))[0])
+    assert settings[0].startswith("sales-01.csv:")
+    with open_cube(months, settings=settings) as cube:
+        assert [*cube.query("amount")] == [(TOTAL + 27,)]
 
 
 @pytest.mark.slow
