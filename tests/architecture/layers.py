@@ -131,8 +131,9 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
 }
 """The stages of the large packages. A sub-package imports only those before it."""
 
-DECLARE_FILES = {"database.model.schema", "database.model.source"}
-"""Modules that may import `database.files`, because a declared source names its files, format and settings."""
+DECLARE_FILES = {"database.model.file_doubt", "database.model.schema", "database.model.source"}
+"""Modules that may import `database.files`, because a declared source names its files, format and settings,
+and a table has the doubts about them."""
 
 WITH_LATE_CIRCLES = ("olap", "web")
 """Packages in which modules still import each other in a circle, with one of the imports in a function."""
@@ -171,6 +172,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "database.lakes",
         "distribution.written.payloads",
         "inference.declarations",
+        "olap.aggregates.running_sums",
         "olap.execution.arrow",
         "olap.execution.unpacked_size",
         "olap.partial",
