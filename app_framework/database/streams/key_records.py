@@ -14,8 +14,9 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from app_framework.database.model.datatype import DataType
+from app_framework.database.model.quoting import literal
 from app_framework.database.model.rows import whole
-from app_framework.database.versions.history import match_rowids
+from app_framework.database.versions.history import write_rowids
 from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
@@ -70,40 +71,39 @@ class KeyRecords:
     def count(self) -> RecordCounts:
         """Return the numbers of records."""
         counts = f"count(*) FILTER (kind <> {Kind.REJECTED}), count(*) FILTER (kind = {Kind.REJECTED})"
-        ((tombstones, rejected),) = self._cursor.rows(f"SELECT {counts} {self._own}", [self._edition])
+        ((tombstones, rejected),) = self._cursor.rows(f"SELECT {counts} {self._own}")
         return RecordCounts(whole(tombstones), whole(rejected))
 
     def find(self, keys: str) -> Sequence[Any]:
         """Return the rowid, key, kind and version of the records with the keys of a query."""
-        return self._cursor.rows(f"SELECT rowid, key, kind, version {self._own} AND key IN ({keys})", [self._edition])
+        return self._cursor.rows(f"SELECT rowid, key, kind, version {self._own} AND key IN ({keys})")
 
     def list_rejected(self, limit: int) -> list[RejectedMessage]:
         """Return the first rejected changes."""
         rejected = f"SELECT sequence, reason {self._own} AND kind = {Kind.REJECTED} ORDER BY ALL LIMIT {limit}"
-        rows = self._cursor.rows(rejected, [self._edition])
+        rows = self._cursor.rows(rejected)
         return [RejectedMessage(whole(sequence), str(reason)) for sequence, reason in rows]
 
     def exchange(self, rowids: Sequence[int], added: Sequence[KeyRecord]) -> None:
         """Remove some records, and add others."""
         if rowids:
-            condition, bound = match_rowids(rowids)
-            self._cursor.execute(f"DELETE FROM {_TABLE} WHERE {condition}", [bound])
+            self._cursor.execute(f"DELETE FROM {_TABLE} WHERE {write_rowids(rowids)}")
         if added:
             self._cursor.append(_TABLE, ["edition", *KeyRecord._fields], [(self._edition, *row) for row in added])
 
     def dismiss(self, sequences: range) -> None:
         """Forget the rejected changes of some messages."""
         condition = f"kind = {Kind.REJECTED} AND sequence >= ? AND sequence < ?"
-        self._cursor.execute(f"DELETE {self._own} AND {condition}", [self._edition, sequences.start, sequences.stop])
+        self._cursor.execute(f"DELETE {self._own} AND {condition}", [sequences.start, sequences.stop])
 
     def drop_before(self, first: str, kind: DataType) -> None:
         """Forget the records before the first value that `keep` retains."""
         condition = f"TRY_CAST(period AS {kind.sql}) < CAST(? AS {kind.sql})"
-        self._cursor.execute(f"DELETE {self._own} AND {condition}", [self._edition, first])
+        self._cursor.execute(f"DELETE {self._own} AND {condition}", [first])
 
     @property
     def _own(self) -> str:
-        return f"FROM {_TABLE} WHERE edition = ?"
+        return f"FROM {_TABLE} WHERE edition = {literal(self._edition)}"
 
 
 def prepare_key_records(cursor: Cursor, *, drops_unused: bool) -> None:

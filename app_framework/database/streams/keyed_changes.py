@@ -19,7 +19,7 @@ from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import Bound
 from app_framework.database.streams.key_records import KeyRecord, KeyRecords, Kind, RecordCounts
-from app_framework.database.versions.history import match_rowids, present_rows
+from app_framework.database.versions.history import present_rows, write_rowids
 
 if TYPE_CHECKING:
     from app_framework.database.commits.replay import Replay
@@ -106,7 +106,7 @@ class KeyedWriter:
             rows = [(number, *change.values) for number, change in enumerate(changes)]
             self._cursor.append(f"temp.main.{BATCH}", [ROW_NUMBER, *columns], rows)
             examined = self._examine(retained_from)
-            self._read_stored({number: key for number, key, *_ in examined})
+            self._read_stored({row[0]: row[1] for row in examined})
             self._decide(changes, examined)
             self._write_records(dismissals)
             self._write_rows(len(changes))
@@ -138,9 +138,8 @@ class KeyedWriter:
         found = self._replay.master.find_rows(self._table, BATCH)
         rows: Sequence[Any] = [(rowid, 0) for rowid in found]
         if found and self._rules.version:
-            among, bound = match_rowids([*found])
             versions = f"SELECT rowid, coalesce({self._version}, {_LOWEST}) FROM {present_rows(self._table)}"
-            rows = self._cursor.rows(f"{versions} WHERE {among}", [bound])
+            rows = self._cursor.rows(f"{versions} WHERE {write_rowids([*found])}")
         for rowid, version in rows:
             if found[rowid] in keys:
                 known = self._keys[keys[found[rowid]]]
@@ -159,15 +158,16 @@ class KeyedWriter:
     def _decide(self, changes: Sequence[KeyedChange], examined: Sequence[Any]) -> None:
         """Go through the changes in their order."""
         failed = {}
-        if any(has_failed and not changes[number].is_deletion for number, *_, has_failed in examined):
+        if any(has_failed and not changes[number].is_deletion for number, _, _, _, _, has_failed in examined):
             failed = {problem.row: problem for problem in find_failed_rows(self._cursor, self._table, BATCH)}
         for number, key, version, period, is_wanted, _ in examined:
             change = changes[number]
             problems = change.problems
             # Checks come before `where`. Otherwise, a bad row could leave this node and arrive on no other.
-            if not (problems or change.is_deletion) and number in failed:
+            is_row = not (problems or change.is_deletion)
+            if is_row and number in failed:
                 problems = (failed[number],)
-            elif not (problems or change.is_deletion) and is_wanted is None:
+            elif is_row and is_wanted is None:
                 problems = (RowProblem(0, "", "`where` cannot be computed for it"),)
             elif not problems and version is None:
                 problems = (RowProblem(0, self._rules.version, "it is no finite version"),)
