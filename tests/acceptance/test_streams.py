@@ -5,6 +5,7 @@ A bad message without a key only adds to the count of the warning, so it shows a
 
 from __future__ import annotations
 
+import re
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -157,7 +158,8 @@ def test_a_stream_moves_with_the_votes_to_new_machines(tmp_path: Path) -> None:
             nodes.start(new, "--peer", stays.url).ready()
             nodes.until_agreed(4)
             stays.post("/api/cluster/deregister", {"node": old}, timeout=60).raise_for_status()
-            until(lambda: len(nodes[old].servers()) < 2, f"{old} has no vote", nodes.describe)  # noqa: B023 - it waits
+            removed = re.compile(rf"removed NATS server {old}-\d")
+            until(lambda: any(map(removed.match, nodes.events())), f"{old} has no vote", nodes.describe)  # noqa: B023
             nodes[old].kill_machine()
             nodes.until_agreed(3)
             nodes.until_tolerates(1)
