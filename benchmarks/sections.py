@@ -9,6 +9,7 @@ from functools import partial
 
 from benchmarks import cluster
 from benchmarks.aggregates import covered_queries
+from benchmarks.amounts import exact_amounts
 from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.development import compare_web_start, request_during_reloads
 from benchmarks.applications.jobs import compare_job_queues
@@ -297,6 +298,7 @@ without a key. We receive rows with psycopg's documented `Copy`, which takes abo
 undocumented call of libpq.""",
         {
             "load": Comparison(lambda _: sample_data()),
+            "amounts": Comparison(lambda _: exact_amounts()),
             "lakes": Comparison(lambda _: lake_tables()),
             "ingest": Comparison(ingestion),
             "relational": Comparison(lambda ground: relational_copy(ground.cache), 60),

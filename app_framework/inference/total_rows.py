@@ -33,9 +33,8 @@ def _find_totals(reader: Reader, table: TableProfile) -> list[CsvRecord]:
     columns = [column for column in table.columns.values() if column.kind != "other"]
     if table.rows < 3 or not any(column.is_number for column in columns):
         return []
-    cells = ", ".join(
-        f"coalesce(left(CAST({quote(column.name)} AS VARCHAR), {CELL_CHARS_MAX}), '')" for column in columns
-    )
+    values = (column.type.write_plain(quote(column.name)) for column in columns)
+    cells = ", ".join(f"coalesce(left(CAST({value} AS VARCHAR), {CELL_CHARS_MAX}), '')" for value in values)
 
     def read(first: int, count: int) -> list[CsvRecord]:
         rows = reader.rows(f"SELECT {cells} FROM (FROM {quote(table.name)} LIMIT {count} OFFSET {first})")

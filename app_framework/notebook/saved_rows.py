@@ -13,6 +13,7 @@ from typing_extensions import override
 
 from app_framework.database import Database
 from app_framework.database.engine.duckdb import Cursor
+from app_framework.database.model.amounts import list_amounts, write_doubles
 from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
 from app_framework.inference.application import InferredApplication
@@ -75,7 +76,8 @@ class ModelWithRows(OpenedModel):
 
         def write(view: DataView) -> None:
             for name in tables:
-                rows = f"FROM {view.sources.get(name, quote(name))}"
+                amounts = list_amounts(self._database.tables[name])
+                rows = f"FROM {write_doubles(view.sources.get(name, quote(name)), amounts)}"
                 empty: Any = cursor.arrow(f"{rows} LIMIT 0")
                 with pyarrow.parquet.ParquetWriter(Path(folder, name), empty.schema) as writer:
                     for batch in cursor.stream_arrow(rows, (), BATCH_ROWS):

@@ -8,6 +8,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, cast
 
+from app_framework.database.model.amounts import write_tables
 from app_framework.database.model.quoting import quote
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
@@ -89,7 +90,7 @@ def read_calendars_from(cube: Queryable, raw: RawRows, versions: Mapping[str, in
         database = local.database
 
         def run(cursor: Cursor, view: DataView) -> ArrowStream:
-            tables = [f"{quote(name)} AS (FROM {rows})" for name, rows in view.sources.items() if rows != quote(name)]
+            tables = write_tables(database.tables.values(), view.sources)
             return cast("ArrowStream", cursor.arrow(f"WITH {', '.join(tables)} {sql}" if tables else sql))
 
         version = versions[local.node]

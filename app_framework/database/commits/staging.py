@@ -20,6 +20,7 @@ from app_framework.database.errors import (
     RowProblem,
     TooManyRejectedError,
 )
+from app_framework.database.model.amounts import list_amounts
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
 from app_framework.database.model.quoting import ROW_NUMBER, names, quote
@@ -80,7 +81,7 @@ class Staging:
         self._cursor = cursor
         self._table = table
         self._references = find_unique_references(table, references)
-        self.direct = not (table.key or self._references or table.parts or table.checks)
+        self.direct = not (list_amounts(table) or table.key or self._references or table.parts or table.checks)
         self._source = source
         self._destination = destination
         self._made: list[str] = []

@@ -18,6 +18,7 @@ from app_framework._internal.recent import RecentValues
 from app_framework.database.bounds.tokens import BoundExceededError
 from app_framework.database.bounds.values import check_values
 from app_framework.database.errors import ExpressionError
+from app_framework.database.expressions.amounts import NUMBER_KEY, convert_amounts, describe_number, has_amounts
 from app_framework.database.expressions.choices import TreePosition, check_choices, choices
 from app_framework.database.expressions.functions import (
     AGGREGATES,
@@ -86,6 +87,7 @@ class Expression:
         narrow_sql: the SQL with columns in their own types, for the few functions that need them (``date + int``).
         names: the keys of the used names.
         size: the number of names, constants and operations, including those of the expressions that replace names.
+        amount: if the result is an amount, its SQL without the cast to a double, and its type.
     """
 
     text: str
@@ -95,6 +97,7 @@ class Expression:
     size: int = field(compare=False, default=1)
     tree: Node = field(repr=False, compare=False, default_factory=dict)
     narrow_tree: Node = field(repr=False, compare=False, default_factory=dict)
+    amount: tuple[str, DataType] | None = field(repr=False, compare=False, default=None)
 
     def __str__(self) -> str:
         return self.text
@@ -190,7 +193,7 @@ class ExpressionParser:
         def read_types(values: Sequence[TreePosition]) -> Sequence[DataType]:
             return types_of(self._text(*(holder[key] for holder, key in values))) if values else ()
 
-        tree = _copy(tree)
+        tree = _copy(self._read_as_doubles(tree)[0] if has_amounts(tree) else tree)
         changed = False
         found = [*choices(tree)]
         unchanged = iter(read_types([value for values in found for value in values]))
@@ -229,9 +232,26 @@ class ExpressionParser:
         narrow_node = wide_node
         if wide.widened:
             narrow_node = _copy(_Walk(text, resolve, self._syntax, self._templates, widen=False).check(_copy(node)))
-        sql = self._text(wide_node)
-        narrow_sql = self._text(narrow_node)
-        return Expression(text, sql, narrow_sql, frozenset(wide.names), wide.size, wide_node, narrow_node)
+        written = wide_node
+        narrow_written = narrow_node
+        amount = None
+        if wide.has_amounts:
+            written, amount = self._read_as_doubles(wide_node)
+            narrow_written = self._read_as_doubles(narrow_node)[0] if wide.widened else written
+        sql = self._text(written)
+        narrow_sql = self._text(narrow_written)
+        return Expression(text, sql, narrow_sql, frozenset(wide.names), wide.size, wide_node, narrow_node, amount)
+
+    def _read_as_doubles(self, tree: Node) -> tuple[Node, tuple[str, DataType] | None]:
+        """Return a tree with amounts whose result is no amount, and the value of `Expression.amount`."""
+
+        def fill(template: str, **given: Node) -> Node:
+            return cast("Node", _filled(self._syntax(template), given))
+
+        tree = _copy(tree)
+        if (kind := convert_amounts(tree, fill)) is None:
+            return tree, None
+        return fill('CAST("value" AS DOUBLE)', value=tree), (self._text(tree), kind)
 
     @cached_property
     def _select(self) -> Node:
@@ -281,6 +301,7 @@ class _Walk:
         self._templates = templates
         self.names: set[object] = set()
         self.widened = False
+        self.has_amounts = False
         self.size = 0
         self._syntax = syntax
         self._text = text
@@ -330,9 +351,13 @@ class _Walk:
         if name.expression is not None:
             self.names |= name.expression.names
             self.size += name.expression.size
+            self.has_amounts |= has_amounts(name.expression.tree)
             return _copy(name.expression.tree)
         self.names.add(name.key)
         node["column_names"] = list(name.column)
+        if name.type is not None and (number := describe_number(name.type)):
+            node[NUMBER_KEY] = number
+            self.has_amounts |= name.type.amount is not None
         is_array = name.type is not None and name.type.family == "array"
         if is_array:
             node[ARRAY] = True

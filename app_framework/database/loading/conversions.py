@@ -38,7 +38,7 @@ def write_cast(column: str, old: DataType, new: DataType) -> str:
 def write_loss(column: str, old: DataType, new: DataType) -> str:
     """Return the SQL condition that a value of a column would be lost or changed in another type."""
     before = quote(column)
-    after = f"TRY_CAST({write_cast(column, old, new)} AS {old.sql})"
+    after = write_conversion(write_cast(column, old, new), new, old, "TRY_CAST")
     if old == VARCHAR and new.family in ("uuid", "boolean"):
         before = f"lower({before})"
     elif old == VARCHAR:

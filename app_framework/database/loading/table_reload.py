@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework.database.loading.amount_columns import store_amounts
 from app_framework.database.loading.conversions import write_cast, write_loss
 from app_framework.database.loading.widening import explain_new_meaning
 from app_framework.database.model.quoting import names, quote
@@ -44,14 +45,16 @@ class TableReload:
         cursor: the cursor of the transaction that opens the database.
         table: the declared table.
         rows: the SQL of the new rows, which is run once.
+        doubles: the columns that must not become amounts, in small letters.
 
     Attributes:
         count: the number of new rows.
         rows: the SQL of their copy.
     """
 
-    def __init__(self, cursor: Cursor, table: Table, rows: str) -> None:
+    def __init__(self, cursor: Cursor, table: Table, rows: str, doubles: Collection[str]) -> None:
         self.count = cursor.count(f"CREATE TABLE {quote(_STAGED)} AS FROM {rows}")
+        store_amounts(cursor, table, _STAGED, doubles)
         self.rows = quote(_STAGED)
         self._cursor = cursor
         self._row_tables = list_row_tables(cursor, table.name)

@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from app_framework.errors import near_matches
 
 Family = Literal[
     "integer", "decimal", "float", "text", "boolean", "date", "time", "timestamp", "zoned", "uuid", "array", "other"
 ]
+
+
+class AmountDigits(NamedTuple):
+    """The most digits of amounts before and after the point."""
+
+    digits: int
+    places: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +32,7 @@ class DataType:
         family: a group of types whose values can be compared with each other.
         width: the number of digits of a decimal.
         scale: the number of digits of a decimal after the point.
+        amount: for doubles that the engine may hold as decimals, so that they are exact, the digits of these.
 
     >>> DataType.parse("decimal(15,2)")
     DataType.parse('DECIMAL(15,2)')
@@ -35,6 +43,7 @@ class DataType:
     family: Family
     width: int = 0
     scale: int = 0
+    amount: AmountDigits | None = field(default=None, compare=False, kw_only=True)
 
     @classmethod
     def parse(cls, text: str) -> DataType:
@@ -63,6 +72,11 @@ class DataType:
     def in_time_zone(cls, name: str) -> DataType:
         """Return the type of times that are shown in a time zone."""
         return cls(f"timestamp[{name}]", "TIMESTAMP WITH TIME ZONE", "zoned")
+
+    @classmethod
+    def of_amounts(cls, digits: int, places: int) -> DataType:
+        """Return the type of amounts with so many digits before and after the point."""
+        return replace(DOUBLE, amount=AmountDigits(digits, places))
 
     @classmethod
     def of_engine(cls, text: str) -> DataType:
@@ -112,9 +126,25 @@ class DataType:
         """The type of values in results, which JSON, Arrow and Python can write."""
         if self.family == "array":
             return self.element.answered.array
+        if self.amount:
+            return DOUBLE
         if self.name in ("int128", "uint128"):
             return _build_decimal_type(self.sql, 38, 0)
         return _KNOWN["TIMESTAMP"] if self.family == "timestamp" else self
+
+    def write_answered(self, sql: str) -> str:
+        """Return the SQL of values of this type as results have them."""
+        return f"CAST({sql} AS {self.answered.sql})" if self.amount or self.answered != self else sql
+
+    def write_plain(self, sql: str) -> str:
+        """Return the SQL of values whose texts and hashes do not depend on how amounts are stored."""
+        return f"CAST({sql} AS DOUBLE)" if self.amount else sql
+
+    def write_cast(self, sql: str) -> str:
+        """Return the SQL that gives values this type within a statement. Amounts stay exact, and doubles whole."""
+        if self.amount:
+            return f"coalesce({sql}, CAST(NULL AS DECIMAL(38,{self.amount.places})))"
+        return f"CAST({sql} AS {self.sql})"
 
     def comparable_to(self, other: DataType) -> bool:
         """Return whether values of both types can be equal: they have the same family, or both are numbers."""

@@ -16,7 +16,7 @@ from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework.database.model.datatype import DOUBLE, DataType, UnknownTypeError
 from app_framework.database.model.rows import Row
 from app_framework.database.reading.column_types import ColumnReading
 from app_framework.database.reading.file_table import FileReader, FileTable
@@ -32,6 +32,7 @@ class FileColumn:
     name: str
     type: DataType
     note: str  # the notation of its values, or why it is text although most of them are numbers
+    may_be_amounts: bool = False  # whether it has doubles without a declared type, which a load stores exactly
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,8 @@ class FileDescription:
         """Return the configuration of a table with which this file and similar ones are read in the same way."""
         source = {written: file, **self.settings}
         # A model has no names for the types of objects and of lists of texts. They are recognised again.
-        recognised = () if written == "parquet" else self.columns
+        # So are amounts, which would not be exact as declared doubles.
+        recognised = () if written == "parquet" else [column for column in self.columns if not column.may_be_amounts]
         columns = {
             column.name: _format_declared_type(column.type) for column in recognised if column.type.family != "other"
         }
@@ -104,9 +106,13 @@ def describe_file(
         if misfits := table.misfits(1):
             raise misfits[0]
         table.refuse_doubts()
+        typed = {name.casefold() for name in declared}
         return FileDescription(
             table.cursor.count(f"SELECT count(*) FROM ({table.query})"),
-            [FileColumn(column.name, column.type, _note(column)) for column in table.columns],
+            [
+                FileColumn(one.name, one.type, _note(one), one.type == DOUBLE and one.name.casefold() not in typed)
+                for one in table.columns
+            ],
             table.cursor.rows(f"{table.query} LIMIT {int(first)}"),
             _settings(table, settings),
             table.warnings,

@@ -48,6 +48,8 @@ class SharedModel:
             definitions = merge_definitions([first, *others])
             if (decided, definitions) != (first.decided, first.merged_definitions):
                 first = replace(first, decided=decided, merged_definitions=definitions)
+            if not first.has_amounts and any(other.has_amounts for other in others):
+                first = replace(first, has_amounts=True)
             return SharedModel(first)
         comparison = _Comparison(application, models, texts)
         return SharedModel(comparison.shared(), comparison.differences)
@@ -106,6 +108,7 @@ class _Comparison:
             decided=merge_decided(models),
             merged_definitions=tuple(measure for measure in merge_definitions(models) if measure.name in merged),
             elements=self._share_elements(),
+            has_amounts=any(model.has_amounts for model in models),
         )
 
     def _share_elements(self) -> dict[str, ElementsDefinition]:

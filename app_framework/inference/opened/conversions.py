@@ -82,7 +82,8 @@ def choose_conversion(
     templates = _list_templates(reader, table, column, wanted, settings)
     name = quote(column.name)
     values = ", ".join(f"CAST({Conversion(wanted, template).write(name)} AS VARCHAR)" for template in templates)
-    sample = f"SELECT DISTINCT {name} FROM {quote(table)} WHERE {name} IS NOT NULL ORDER BY hash({name})"
+    plain = f"(SELECT {column.type.write_plain(name)} AS {name} FROM {quote(table)})"
+    sample = f"SELECT DISTINCT {name} FROM {plain} WHERE {name} IS NOT NULL ORDER BY hash({name})"
     rows = reader.rows(f"SELECT {values}, CAST({name} AS VARCHAR) FROM ({sample} LIMIT {SAMPLE_TEXTS})")
     chosen = [templates[place] for place in _choose_notations(rows, len(templates), column.name, wanted)]
     return Conversion(wanted, chosen[0] if len(chosen) == 1 else f"coalesce({', '.join(chosen)})")

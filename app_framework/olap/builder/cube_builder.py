@@ -374,7 +374,7 @@ class _CubeBuilder:
             text = f"{definition.kind} needs a column; only `count` counts rows with `*`."
             self.reader.add(definition.path, "COLUMN_REQUIRED", text)
             return None
-        own = self._row_value(definition.argument, definition.path)
+        own = self._row_value(definition.argument, definition.path, keeps_amounts=aggregation.keeps_amounts)
         others = [
             self._row_value(str(definition.options[key]), (*definition.path[:-1], key)) for key in aggregation.columns
         ]
@@ -390,10 +390,16 @@ class _CubeBuilder:
         values = [own, *(other for other in others if other is not None)]
         return self._aggregate_measure(definition, result, values) if len(values) > len(aggregation.columns) else None
 
-    def _row_value(self, text: str, path: ConfigurationPath) -> tuple[Argument, frozenset[tuple[Path, str]]] | None:
+    def _row_value(
+        self, text: str, path: ConfigurationPath, *, keeps_amounts: bool = False
+    ) -> tuple[Argument, frozenset[tuple[Path, str]]] | None:
         """Read an expression over a row, and find the columns that it needs."""
         value = self.rows.read(text, path, "measure")
-        return (Argument(value.sql, value.type), value.columns) if value else None
+        if value is None:
+            return None
+        # Another engine gets the amounts of this node's tables as doubles.
+        amount = value.amount if keeps_amounts and not self.rows.tree.base._engine else None
+        return Argument(*(amount or (value.sql, value.type))), value.columns
 
     def _aggregate_measure(
         self,

@@ -143,10 +143,13 @@ class FormulaBuilder:
             self._reader.add(definition.path, "TYPE_MISMATCH", f"a measure cannot be of type {kind.name}.")
             return None
         self._expressions[definition.name] = read
+        expression = read if sql == read.sql else None
+        if expression is not None and expression.amount is not None:
+            sql, kind = expression.amount
         return FormulaMeasure(
             definition.name, definition.kind, definition.text, kind, "derived", (), definition.caption,
             definition.format, definition.description, definition.folder, definition.visible, sql=sql, uses=uses,
-            expression=read if sql == read.sql else None, names=frozenset(self._names.get(definition.name, ())),
+            expression=expression, names=frozenset(self._names.get(definition.name, ())),
         )  # fmt: skip
 
     def _resolve(self, parts: tuple[str, ...]) -> Name:

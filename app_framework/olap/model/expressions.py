@@ -140,6 +140,11 @@ class RowValue:
     joins: frozenset[Path]  # the paths of the tables it reads
 
     @property
+    def amount(self) -> tuple[str, DataType] | None:
+        """The SQL and the type with which its values stay exact, if they are amounts."""
+        return self.expression.amount if self.sql == self.expression.sql else None
+
+    @property
     def columns(self) -> frozenset[tuple[Path, str]]:
         """The columns that it reads, each as the path of its table and its name."""
         return frozenset(key for key in self.expression.names if isinstance(key, tuple))
@@ -185,7 +190,8 @@ class RowReader:
         """Return SQL and type. The type of a plain column comes from its table, other types from the engine."""
         if read.tree.get("class") == "COLUMN_REF":
             table, column = next(key for key in read.names if isinstance(key, tuple))
-            return read.sql, self.tree.joins[table].table.columns[column].type
+            kind = self.tree.joins[table].table.columns[column].type
+            return read.sql, kind.answered if kind.amount else kind
         source = f"FROM {self.tree.from_clause(self.tree.needed(joins))}"
         names = [key for key in read.names if isinstance(key, tuple)]
         columns = frozenset((join, name, self.tree.joins[join].table.columns[name].type.sql) for join, name in names)

@@ -75,7 +75,7 @@ class _ShiftMover:
         own = self._measure
         moved = self._move(self._walk.of)
         if isinstance(moved, FormulaMeasure):
-            moved = replace(moved, sql=f"CAST({moved.sql} AS {own.type.sql})")
+            moved = replace(moved, sql=own.type.write_cast(moved.sql))
         return {**self._derived, own.name: replace(moved, name=own.name, type=own.type)}
 
     def _move(self, name: str) -> Measure:

@@ -41,7 +41,7 @@ def write_signed(
     if not cases:
         return FormulaMeasure(measure.name, "sum", measure.text, measure.type, measure.partial, sql=sql, uses=uses)
     bit = f"({quote(signed.bits)} >> CASE {quote(GROUPING)} {' '.join(cases)} ELSE 0 END) & 1"
-    sql = f"CAST(CASE {bit} WHEN 0 THEN {net} WHEN 1 THEN 0 - {net} END AS {measure.type.sql})"
+    sql = measure.type.write_cast(f"CASE {bit} WHEN 0 THEN {net} WHEN 1 THEN 0 - {net} END")
     return FormulaMeasure(measure.name, "sum", measure.text, measure.type, measure.partial, sql=sql, uses=signed.uses)
 
 

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from app_framework.database.expressions.parser import Name
+from app_framework.database.model.amounts import write_tables
 from app_framework.database.model.datatype import VARCHAR
 from app_framework.database.model.quoting import quote
 from app_framework.olap.base_cube import as_base
@@ -90,7 +91,7 @@ def read_nodes(cube: Queryable, tree: NaiveTree, versions: Mapping[str, int] | N
         return cast("list[Node]", cube.database.submit_job(partial(_read_from_engine, cube, tree)).result())
 
     def run(cursor: Cursor, view: DataView) -> list[Row]:
-        tables = [f"{quote(name)} AS (FROM {rows})" for name, rows in view.sources.items() if rows != quote(name)]
+        tables = write_tables(cube.database.tables.values(), view.sources)
         return cursor.rows(f"WITH {', '.join(tables)} {tree.select}" if tables else tree.select)
 
     if versions and cube.node not in versions:
