@@ -107,3 +107,19 @@ def test_a_component_learns_of_an_outage_and_of_its_end_without_a_backoff(
     distribution.until(lambda: firm.client.post("/cubes/firm/query", json={"measures": ["loss"]}).is_success)
     distribution.advance(0.5)
     assert seen == ["SERVICE_UNAVAILABLE", 3]
+
+
+@pytest.mark.slow
+def test_a_follower_that_begins_before_any_data_cube_waits_for_the_first(distribution: DistributionTestHelper) -> None:
+    """A query cube cannot check the query without a model. The task must not end, and wait for its own backoff."""
+    app = Application("risk", sources=[Monitor])
+    east, firm, _ = distribution.cluster(app, nodes={"east": DESK, "firm": FIRM, "witness": {}})
+    east.client.post("/database/tables/trades/rows", json=[{"id": 1, "desk": "east", "loss": 7}]).raise_for_status()
+    distribution.kill(east)
+    distribution.restart(firm)
+    distribution.advance(40)
+    assert firm[Monitor].seen == ["SERVICE_UNAVAILABLE"]
+    distribution.restart(east)
+    distribution.until(lambda: firm.client.post("/cubes/firm/query", json={"measures": ["loss"]}).is_success)
+    distribution.advance(0.5)
+    assert firm[Monitor].seen == ["SERVICE_UNAVAILABLE", 7]
