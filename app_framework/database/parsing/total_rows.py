@@ -487,7 +487,9 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
     tolerance = 5e-3 if suspect.sign == "total" else 1e-3
     equal = [at for at in filled if isclose(values[at], sums[at], rel_tol=tolerance)]
     if suspect.sign != "gap" and sums[0] > 1.5 and len(equal) < len(filled) and suspect.is_labelled:
-        equal = [at for at in filled if at in equal or _is_rounded_sum(suspect, sums, at)]
+        near = [at for at in filled if at in equal or _is_rounded_sum(suspect, sums, at)]
+        if 2 * len(near) > len(filled):  # one column of whole numbers is near the sum of other rows by chance
+            equal = near
     if sums[0] < 1.5:
         return len(equal) == len(filled)
     if suspect.sign in ("statistic", "formula") and suspect.is_end:

@@ -61,7 +61,9 @@ def report(draw: random.Random, regions: int) -> tuple[str, int]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "regions"), sample(3, [*((seed, 3) for seed in range(40)), (1, 200)]))
+@pytest.mark.parametrize(
+    ("seed", "regions"), sample(4, [(18, 3), *((seed, 3) for seed in range(40) if seed != 18), (1, 200)])
+)
 def test_the_totals_of_a_report_are_never_loaded(reader: FileReader, tmp_path: Path, seed: int, regions: int) -> None:
     text, count = report(random.Random(seed), regions)
     (tmp_path / "a.csv").write_text(text, encoding="utf-8")
