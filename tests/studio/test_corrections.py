@@ -53,6 +53,8 @@ def open_sales(folder: Path, sales: str) -> Iterator[httpx.Client]:
 @pytest.fixture
 def client(tmp_path: Path) -> Iterator[httpx.Client]:
     with open_sales(tmp_path, SALES) as opened:
+        assert ask(opened, "balance") == [[47]], "it is inferred as a stock of each product"
+        correct(opened, {"path": CLOSING["path"], "aggregation": "sum", "caption": "Balance"})
         yield opened
 
 
