@@ -99,6 +99,7 @@ CARDS: dict[str, list[dict[str, Any]]] = {
         {"measures": ["revenue"], "levels": ["shop", "tenant", "name"]},
         {"measures": ["revenue", "rate"], "levels": ["currency", "tag", "category_1"]},
         {"measures": ["revenue"], "levels": ["date"], "all-members": ["date"]},
+        {"measures": ["revenue"], "levels": ["shop"], "totals": "grand"},  # tenants can share its statement
     ],
     "books": [
         {"measures": ["revenue", "paid"], "levels": ["tenant", "name"]},

@@ -13,8 +13,9 @@ from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.versions import holds
 from app_framework.olap import CubeQuery, Manager
-from app_framework.olap.access import changed_members
+from app_framework.olap.access import changed_members, crowd
 from app_framework.testing.virtual_time import until
+from tests.olap.access.crowds import record_statements
 from tests.olap.continuous.live_shops import (
     CARDS,
     MODEL,
@@ -115,6 +116,23 @@ class Story:
     async def change_too_many_members(self):
         self._patch.setattr(changed_members, "MEMBERS_MAX", 0)
         await self._shops.put("orders", *(self._make_row("orders", 20 + id_) | {"customer": id_} for id_ in range(4)))
+
+    async def reload_in_a_crowd(self):
+        """Commits come while the pages wait for each other. Cubes with `parts` share no statements."""
+        self._patch.setattr(crowd.Crowd, "_has_company", lambda *_: True)
+        self._patch.setattr(crowd, "QUIET_S", 0.3)
+        self._patch.setattr(crowd, "GATHER_MAX_S", 0.6)
+        await self._shops.put("accounts", {"id": 7, "tenant": "a"}, {"id": 8, "tenant": "b"})
+        await self._shops.put("customers", *({"id": id_, "account": id_, "name": "x"} for id_ in (7, 8)))
+        with record_statements() as statements:
+            for _ in range(10):
+                for _ in range(2):
+                    orders = (self._make_row("orders", 70 + id_) | {"customer": id_} for id_ in (7, 8))
+                    await self._shops.put("orders", *orders)
+                await self._check("a crowd")
+                if statements.served or self._cube != "sales":
+                    return
+        pytest.fail("no statement was shared")
 
     async def lose_a_version(self):
         """The row that a page has shown is gone from the history before the search begins."""
