@@ -57,19 +57,6 @@ model:
       - '`python`'
       '… cannot be proved: it reads another table.':
       - '`lookup`'
-      '… cannot be proved: its values are arrays.':
-      - '`sum` of arrays'
-      '… cannot be proved: … has no naive statement.':
-      - '`array_avg`'
-      - '`array_element`'
-      - '`array_length`'
-      - '`array_lowest`'
-      - '`array_max`'
-      - '`array_min`'
-      - '`array_quantile`'
-      - '`array_scale`'
-      - '`array_stddev`'
-      - '`array_sum`'
   postgresql:
     proof:
       '… cannot be proved: its calendar table cannot be read, and has days without rows.':
@@ -94,6 +81,7 @@ model:
       level … comes from a measure, whose values no data cube has for all rows.:
       - a level from a measure
       table … reaches no column ….:
+      - '`elements`'
       - '`slicing`'
     proof:
       '… cannot be proved: it has several parts, and only a part can be compared with its rows.':
