@@ -106,7 +106,8 @@ def shorten(model):
     security = model["security"]
     security["cube-rules"] = [rule for rule in security["cube-rules"] if rule["cube"] != "tracking"]
     shipping = model["schemas"]["Platform"]["cubes"]["platform"]["parts"]["shipping"]
-    shipping["measures"] = {name: shipping["measures"][name] for name in ("rows", "shipped", "fees", "wages")}
+    needed = ("rows", "shipped", "fees", "wages", "delays")
+    shipping["measures"] = {name: shipping["measures"][name] for name in needed}
     return model
 
 
