@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from datetime import date, datetime, time
 from decimal import Decimal
@@ -32,6 +32,7 @@ class NaiveCondition:
     at: frozenset[str] = frozenset()  # the hierarchies at one member of which `at` reads a measure
     is_constant: bool = True  # whether it is the same for the whole statement
     depth: str = ""  # the SQL of the depth of the node that it selects, if it selects one node of a tree
+    alternatives: tuple[tuple[NaiveCondition, ...], ...] = ()  # those of `any` or of paths
 
 
 def conditions_of(model: NaiveTreeModel, where: Mapping[str, object]) -> tuple[NaiveCondition, ...]:
@@ -43,13 +44,23 @@ def alternatives_of(model: NaiveTreeModel, listed: Sequence[Mapping[str, object]
     """Return the condition that a row passes all filters of at least one alternative. A single one is just filters."""
     if len(listed) < 2:
         return tuple(condition for where in listed for condition in conditions_of(model, where))
-    found = [conditions_of(model, where) for where in listed]
+    return (_join_alternatives([conditions_of(model, where) for where in listed]),)
+
+
+def _join_alternatives(found: Sequence[tuple[NaiveCondition, ...]]) -> NaiveCondition:
     sql = " OR ".join("(" + " AND ".join(condition.sql for condition in together) + ")" for together in found)
-    return (
-        NaiveCondition(
-            f"({sql})", frozenset(level for alternative in found for one in alternative for level in one.levels)
-        ),
-    )
+    levels = frozenset(level for alternative in found for one in alternative for level in one.levels)
+    return NaiveCondition(f"({sql or 'false'})", levels, alternatives=tuple(found))
+
+
+def drop_levels(condition: NaiveCondition, levels: Set[NaiveLevel]) -> tuple[NaiveCondition, ...]:
+    """Return a condition without its filters on some levels, also inside alternatives; none if nothing is left."""
+    if condition.levels <= levels:
+        return ()
+    if condition.levels.isdisjoint(levels) or not condition.alternatives:
+        return (condition,)
+    left = [tuple(kept for one in found for kept in drop_levels(one, levels)) for found in condition.alternatives]
+    return (_join_alternatives(left),) if all(left) else ()
 
 
 def without_end(condition: NaiveCondition, *, past: bool, future: bool) -> NaiveCondition | None:
@@ -63,17 +74,15 @@ def _condition(model: NaiveTreeModel, name: str, wanted: object) -> NaiveConditi
     if isinstance(wanted, Mapping) and "path" in wanted:
         levels = model.hierarchies[model.hierarchy(name)]
         paths = [
-            " AND ".join(
-                same(_write_compared(level, member), written(member))
+            tuple(
+                NaiveCondition(same(_write_compared(level, member), written(member)), frozenset([level]))
                 for level, member in zip(levels, path, strict=False)
             )
             for path in wanted["path"]
         ]
         read = levels[: max([1, *map(len, wanted["path"])])]
         depth = str(len(read)) if len({*paths}) == 1 else ""
-        return NaiveCondition(
-            f"({' OR '.join(f'({path})' for path in paths) or 'false'})", frozenset(read), depth=depth
-        )
+        return replace(_join_alternatives(paths), levels=frozenset(read), depth=depth)
     listed: list[object] | tuple[object, ...]
     if isinstance(wanted, Mapping):
         listed = []

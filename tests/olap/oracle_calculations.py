@@ -185,6 +185,31 @@ class Cells:
         """Return the cells that there are without the filters that are only on some levels."""
         return self._with(name for name in self._where if not self.cube.read_by(name, self._where[name]) <= passed)
 
+    def replacing(self, named: set[str]) -> Cells:
+        """Return the cells without the filters on some levels, also where they are part of paths and alternatives."""
+
+        def drop(where: Mapping[str, Any]) -> dict[str, Any]:
+            left = {}
+            for name, wanted in where.items():
+                read = self.cube.read_by(name, wanted)
+                if not read & named:
+                    left[name] = wanted
+                elif read - named and name.startswith(ANY):
+                    left[name] = [*map(drop, wanted)]
+                elif read - named:
+                    paths = (dict(zip(self.cube.hierarchies[name], one, strict=False)) for one in wanted["path"])
+                    left[f"{ANY} of {name}"] = [*map(drop, paths)]
+            return left
+
+        where = drop(self._where)
+        if where == self._where:
+            return self
+        key = (ANY, ANY, *sorted(named))
+        if key not in self._beyond:
+            rows = [row for row in self.cube.facts if self.cube.keeps(row, where)]
+            self._beyond[key] = Cells(self.cube, rows, self._calculations, where, self._names)
+        return self._beyond[key]
+
     def of_time(self, hierarchy: Sequence[str]) -> Cells:
         """Return the cells among which a last day is found: only filters on time hold, and those on a slice."""
         read = {name: self.cube.read_by(name, self._where[name]) for name in self._where}
@@ -577,7 +602,7 @@ def at(of: str, *places: Place) -> Calculate:
 
     def calculate(cells: Cells, cell: Cell, passing: tuple[Keeps, ...]) -> Value:
         others = [one for one in passing if not (isinstance(one, Place) and {*levels} & {*one.hierarchy})]
-        unfiltered = cells.ignoring({place.hierarchy[0] for place in places})
+        unfiltered = cells.replacing({place.hierarchy[0] for place in places})
         return unfiltered.value(of, without(cell, levels), (*others, *places))
 
     return Calculation(calculate, [of], keeps_counts=True, places=places)

@@ -74,7 +74,7 @@ OF_DATES = {
 """Bugs that need a level of dates, which the flights of the sample do not have."""
 
 AGAINST_LAWS = {
-    "Another spelling": Mistake(membership.probe_level, "timed=bool(timed)", "timed=True", seed=759),
+    "Another spelling": Mistake(membership.probe_level, "timed=bool(timed)", "timed=True", seed=767),
     "The order of the members": Mistake(time_levels.order_in_time, "return NATURAL", "return level.order", seed=1473),
 }
 """Bugs that change no result of the verified cube, each with the beginning of the law that it breaks."""

@@ -6,7 +6,7 @@ computed for each of them, and the cell of the fixed one is picked.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from app_framework.database.model.quoting import literal, quote
@@ -15,11 +15,13 @@ from app_framework.olap.model.calculation import AnyCalculation, At, Lookup, Per
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, built_on
 from app_framework.olap.model.dimension import (
     AnyOf,
+    AnyPath,
     Condition,
     Level,
     Predicate,
     Slice,
     Subtrees,
+    list_named_levels,
     place_of,
     read_by,
     restore_ranges,
@@ -27,7 +29,7 @@ from app_framework.olap.model.dimension import (
 from app_framework.olap.model.time_levels import is_along
 from app_framework.olap.planner.cuboids import Cuboid, Key
 from app_framework.olap.planner.derivations.demand import list_calculations, refuse_measures
-from app_framework.olap.planner.look_back_filters import Walk
+from app_framework.olap.planner.look_back_filters import Walk, refuse_alternatives
 from app_framework.olap.planner.reach import is_compared
 from app_framework.olap.query import In, member_text
 
@@ -38,13 +40,24 @@ def move_to_members(
     """Return the measures of a cube, in which each `at` knows the filters that it replaces and the cell that it reads.
 
     Raises:
-        QueryError: a measure compares the nodes of a tree, and `at` fixes one of them.
+        QueryError: a measure compares the nodes of a tree, and `at` fixes one of them. Or alternatives tie a level
+            of `at` to another dimension.
     """
-    changed: dict[str, Measure] = {}
+    steps: dict[str, At] = {}
     for measure in built_on(names, known):
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
         if isinstance(step, At) and not step.picked:
-            changed |= {moved.name: moved for moved in _move_to_member(measure, step, known, filters)}
+            steps[measure.name] = step
+    inside = {name: {part.name for part in built_on([at.of], known)} & steps.keys() for name, at in steps.items()}
+    # An inner `at` also meets what the outer ones leave of paths and alternatives, so these come first.
+    met = {name: dict.fromkeys(filters) for name in steps}
+    changed: dict[str, Measure] = {}
+    for name in sorted(steps, key=lambda name: -len(inside[name])):
+        at = steps[name]
+        changed |= {moved.name: moved for moved in _move_to_member(known[name], at, known, [*met[name]])}
+        own = {level.full_name for condition in at.conditions for level in read_by(condition)}
+        for inner in inside[name]:
+            met[inner] |= dict.fromkeys(left for filter_ in met[name] for left in _drop_filters(filter_, own))
     return {**known, **changed} if changed else known
 
 
@@ -67,21 +80,31 @@ def _move_to_member(
             " timestamps. Name a member of a level of dates in `members`, or the time of day."
         )
     compared = {place_of(level) for level in named if any(_depends_on_filters(step, level) for step in steps)}
-    replaced = {level.full_name for level in named} | at.ignored
+    own = {level.full_name for level in named}
+    replaced = own | at.ignored
     without = []
     instead = []
     for filter_ in filters:
         written = restore_ranges(filter_)
         levels = read_by(written)
+        rest: tuple[Condition, ...] = ()
         if not all(level.full_name in replaced for level in levels):
             # Periods would hide a picked cell outside them, which a range of days does not.
-            if picked and written != filter_ and _has_levels(at.of, levels, known):
-                instead.append((filter_, written))
-            continue
+            kept = written if picked and written != filter_ and _has_levels(at.of, levels, known) else filter_
+            rest = _drop_filters(kept, own)
+            if rest == (kept,):
+                if kept != filter_:
+                    instead.append((filter_, kept))
+                continue
+            levels, others = (tuple(one for one in levels if (one.full_name in own) == side) for side in (True, False))
+            if not all(is_along(other, level) for other in others for level in levels):
+                raise refuse_alternatives(f"measure {measure.name!r} must replace", levels[0])
         joined = compared & {place_of(level) for level in levels if level.full_name not in at.ignored}
         if joined and not isinstance(filter_, Slice):
             member = tuple(condition for condition in picked if place_of(read_by(condition)[0]) in joined)
-            instead.append((filter_, AnyOf(((filter_,), member))))
+            instead.append((filter_, AnyOf(((filter_,), (*member, *rest)))))
+        elif rest:
+            instead.append((filter_, rest[0]))
         else:
             without.append(filter_)
     at = replace(at, without=tuple(without), instead=tuple(instead), picked=picked)
@@ -90,6 +113,27 @@ def _move_to_member(
     levels = tuple(read_by(condition)[0] for condition in picked)
     cell = replace(measure, name=f"#cell {measure.name}", calculation=Per(at.of, levels, SINGLE_VALUE, picked=picked))
     return [cell, replace(measure, calculation=replace(at, of=cell.name))]
+
+
+def _drop_filters(condition: Condition, names: Collection[str]) -> tuple[Condition, ...]:
+    """Return a condition without what its paths or alternatives say about some levels; none if all rows pass then."""
+    named = {level.full_name for level in list_named_levels(condition)}
+    if named.isdisjoint(names):
+        return (condition,)
+    if named.issubset(names):
+        return ()
+    if isinstance(condition, AnyPath):
+        pairs = (zip(condition.levels, path, strict=False) for path in condition.paths)
+        condition = AnyOf(tuple(tuple(Predicate(level, In((one,))) for level, one in pair) for pair in pairs))
+    if not isinstance(condition, AnyOf) or isinstance(condition, Subtrees):
+        return (condition,)
+    left = dict.fromkeys(
+        tuple(kept for part in parts for kept in _drop_filters(part, names)) for parts in condition.alternatives
+    )
+    if not all(left):
+        return ()
+    only = next(iter(left), ())
+    return only if len(left) == len(only) == 1 else (AnyOf(tuple(left)),)
 
 
 def _has_levels(name: str, levels: Sequence[Level], known: Mapping[str, Measure]) -> bool:

@@ -10,9 +10,10 @@ from collections.abc import Iterable, Sequence
 from datetime import date, timedelta
 
 from app_framework.olap.calendars.placeholders import is_placeholder
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calculation import Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.calendar import TIMES, TimeWindow
-from app_framework.olap.model.dimension import Condition, Level, Predicate, WholeDays, list_named_levels, read_by
+from app_framework.olap.model.dimension import AnyOf, Condition, Level, Predicate, WholeDays, list_named_levels, read_by
 from app_framework.olap.model.time_levels import decides, divides, is_placed
 from app_framework.olap.query import Between, In
 
@@ -31,6 +32,9 @@ def left_behind(
         shown: the levels on its path that the query shows.
         moves: the shifts around the measure, which also move what is left of a filter.
         is_moved: whether the cells have the days of another period, which may lie before the start of a filter.
+
+    Raises:
+        QueryError: alternatives tie the cells that are shown to other filters, so they would cut off the earlier ones.
     """
     path = tuple(shown)
     passed = {level.full_name for level in path if level.date or not is_placed(path)}
@@ -51,7 +55,21 @@ def left_behind(
             )
             if keeps_start and dates.low is not None:
                 found[condition] = Predicate(read_by(condition)[0], Between(dates.low, above=dates.above))
+        elif type(condition) is AnyOf and not isinstance(walk, DateShift):  # a shift moves each alternative
+            for level in named:
+                if is_passed([level]) or divides(level, walk.level):
+                    raise refuse_alternatives(f"a measure along {walk.level.name!r} must look past", level)
     return {condition: left for condition, left in found.items() if left != condition}
+
+
+def refuse_alternatives(need: str, level: Level) -> QueryError:
+    """Return the error for a measure that cannot leave the filter on a level, because it is one part of `any`."""
+    text = (
+        f"{need} the filter on {level.name!r}, but `any` ties it to filters that stay. Filter {level.name!r} in"
+        " `where`, or send a query for each alternative. To read only the rows of the alternatives, put `any` into a"
+        " `filter` measure."
+    )
+    return QueryError.of([QueryProblem(INVALID_QUERY, "any", text)])
 
 
 def _move_end(dates: Between, moves: Sequence[DateShift]) -> object:
