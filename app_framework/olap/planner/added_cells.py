@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from app_framework.olap.model.additivity import Additivity
+from app_framework.olap.model.additivity import Additivity, list_divisors
 from app_framework.olap.model.aggregation import SUM
-from app_framework.olap.model.calculation import Ancestor, Cumulative, DateShift, Per, Rank
+from app_framework.olap.model.calculation import Ancestor, At, Cumulative, DateShift, Filtered, Per, Rank, Shift
 from app_framework.olap.model.cube_model import (
     AggregateMeasure,
     CalculatedMeasure,
@@ -16,12 +16,13 @@ from app_framework.olap.model.cube_model import (
     built_on,
     uses_of,
 )
-from app_framework.olap.model.dimension import Level, place_of
+from app_framework.olap.model.dimension import Level, place_of, read_by
 from app_framework.olap.model.merged_windows import is_of_rows, is_over_array_sums
-from app_framework.olap.model.time_levels import is_date
+from app_framework.olap.model.time_levels import is_along, is_date
 from app_framework.olap.planner.each_windows import counts_rows_again
 
 _DISTINCT_COUNTS = ("count_distinct", "approx_count_distinct")
+_STATISTICS = ("avg", "median", "quantile", "quantile_disc", "min", "max", "stddev", "variance")
 
 
 def explain_added_cells(model: CubeModel, measure: Measure, shown: Sequence[Level] = ()) -> str:
@@ -68,7 +69,51 @@ def _find_cause(model: CubeModel, walk: Cumulative, shown: Sequence[Level]) -> s
         more = {(used, is_divided, is_merged) for used in uses_of(measure)} - seen
         left += sorted(more)
         seen |= more
+    if walk.merged or any(_moves_window(part, walk) for part in built_on([walk.of], model.measures)):
+        return ""
+    return _explain_ratios(model, walk, additivity)
+
+
+def _explain_ratios(model: CubeModel, walk: Cumulative, additivity: Additivity) -> str:
+    """Return the sentences about a mean or a ratio that is not computed over the rows of the window.
+
+    As a factor, such as a price, either may be part of a sum.
+    """
+    left = [walk.of]
+    seen = {walk.of}
+    while left:
+        measure = _find_read_measure(model, left.pop(), walk.level)
+        name = repr(model._find_owner(measure.name))
+        if isinstance(measure, AggregateMeasure) and measure.kind in _STATISTICS:
+            return (
+                f"{name} is computed by `{measure.kind}`. For its value over the window, take `cumulative` of {name}"
+                " itself, and calculate with the result."
+            )
+        if not isinstance(measure, FormulaMeasure) or measure.expression is None:
+            continue
+        for divisor in list_divisors(measure.expression.narrow_tree):
+            if additivity.adds_up(_find_read_measure(model, divisor, walk.level).name, walk.level):
+                return (
+                    f"{name} is a ratio. For the ratio over the window, take `cumulative` of {divisor!r} and of the"
+                    " other operands, then divide."
+                )
+        if len(measure.uses) == 1 or not {"*", "/"} & {*measure.text}:
+            left += sorted({*measure.uses} - seen)
+            seen |= {*measure.uses}
     return ""
+
+
+def _find_read_measure(model: CubeModel, name: str, way: Level) -> Measure:
+    """Return the measure of which another one is only the value in some other cell, a new one at each step."""
+    measure = model.measures[name]
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if isinstance(step, At):
+        moves_along = not any(is_along(level, way) for one in step.conditions for level in read_by(one))
+    elif isinstance(step, Ancestor):
+        moves_along = not step.share and all(way not in hierarchy.levels for hierarchy in step.hierarchies)
+    else:
+        moves_along = isinstance(step, Filtered | Shift | DateShift)
+    return _find_read_measure(model, uses_of(measure)[0], way) if moves_along else measure
 
 
 def _explain_part(model: CubeModel, measure: Measure, level: Level, *, is_divided: bool, is_merged: bool) -> str:
