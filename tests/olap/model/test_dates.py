@@ -185,7 +185,19 @@ def test_the_oracle_reads_the_same_parts(moments: list[datetime | None], levels:
 
 
 @pytest.mark.promise
-@pytest.mark.parametrize("period", ["year", "quarter", "month"])
+@pytest.mark.parametrize("spelling", ["extract({} from day)", "date_part('{}', day)"])
+def test_weeks_below_years_are_refused_in_the_spellings_of_sql(database: Database, spelling: str) -> None:
+    def build(year: str) -> Cube:
+        dimensions = {"T": {"levels": {"y": spelling.format(year), "w": spelling.format("week")}}}
+        cubes = {"c": {"dimensions": dimensions, "measures": {"rows": {"count": "*"}}}}
+        return build_cubes(read_model({"S": {"base": "t", "cubes": cubes}}, {}).cubes, database)[0]
+
+    with pytest.raises(ModelError, match="Put `week_year` above it instead of 'y'"):
+        build("year")
+    assert members(build("isoyear"), "y", "w", where={"w": 1})[-1] == (2025, 1)
+
+
+@pytest.mark.parametrize("period", ["year", "quarter", "month", "month_name"])
 def test_weeks_below_a_period_that_cuts_them_are_refused(database: Database, period: str) -> None:
     def build(**hierarchies: list[str]) -> Cube:
         dimensions = {name: {"date": "day", "levels": levels} for name, levels in hierarchies.items()}
