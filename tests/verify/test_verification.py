@@ -117,10 +117,10 @@ def test_the_default_of_a_slicing_hierarchy_is_its_first_member_in_order(order: 
 
 
 def test_a_verification_that_compares_nothing_warns() -> None:
-    rows = [{"shop": "a", "gains": [1.0, 2.0]}]
-    measures = {"gains": {"sum": "gains"}}
+    tables = {"sales": [{"shop": "a"}], "targets": [{"name": "a", "target": 2}]}
+    measures = {"target": {"lookup": "targets.target", "by": {"shop": "name"}}}
     with (
-        CubeTester.of({"sales": rows}, derive=False, dimensions={"Shop": ["shop"]}, measures=measures) as tester,
+        CubeTester.of(tables, derive=False, dimensions={"Shop": ["shop"]}, measures=measures) as tester,
         pytest.warns(UserWarning, match="no answer was compared"),
     ):
         verify(tester, questions_max=3)
