@@ -46,6 +46,8 @@ WITHOUT_VIEWS = WITH_HOLDS + WITH_TOKENS
 
 OUTDATED_FILES = {"0.6.0": ("frozen", "visits"), "0.7.0": ("frozen", "visits"), "0.8.0": ("frozen",)}
 """The files with other rows than their tables, which the release did not load again by default."""
+UNREAD_MONTH = "old/orders-00.csv"
+"""An opened file that was a warning which nobody accepted. It is a question now, and the upgrade step answers it."""
 
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
@@ -198,6 +200,8 @@ with_opened_files = pytest.mark.parametrize(
 @with_opened_files
 def test_a_saved_application_has_its_model_and_its_views(release: Path, tmp_path: Path) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path) / "opened"
+    if (folder / "data" / UNREAD_MONTH).exists():
+        edit_configuration(folder / "saved", {"\nopened:\n": f"\nopened:\n  skipped-files: [../data/{UNREAD_MONTH}]\n"})
     with started({"one": folder / "saved"}, "run", "--server.port=0") as urls:
         assert [case for case in read_cases(folder) if not is_answered(case, urls["one"])] == []
 
@@ -217,7 +221,8 @@ def test_opening_the_same_files_finds_their_views_and_corrections(release, tmp_p
         shutil.copy(corrections, views.with_suffix(".model.json"))
     (folder / "application.yml").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    with started({"": folder}, "open", *files, "--no-browser", "--port", "0") as urls:
+    answer = ["--skip", UNREAD_MONTH] if (folder / "data" / UNREAD_MONTH).exists() else []
+    with started({"": folder}, "open", *files, *answer, "--no-browser", "--port", "0") as urls:
         if release not in WITHOUT_VIEWS:
             names = [view["name"] for view in httpx.get(f"{urls['']}/studio/views/file").json()]
             assert names == ["Dateien" if release in WITH_FORMER_NAMES else "Umsätze"]

@@ -6,6 +6,7 @@ import glob
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from os.path import commonprefix
 from pathlib import Path, PurePath
 
@@ -100,7 +101,8 @@ def open_tables(
     lakes = {place: kind for name in names for place, kind in _find_lakes(name)}
     names = [name for name in names if name not in lakes]
     found = {name: [*_files(name)] for name in names}
-    left_out = _find_skipped(skipped, [locate_file(file) for own in found.values() for file in own])
+    folders = [Path(name) for name in names if skipped and not is_remote(name) and Path(name).is_dir()]
+    left_out = _find_skipped(skipped, [*map(locate_file, chain(*found.values(), *map(list_folder, folders)))])
     found = {name: [file for file in own if locate_file(file) not in left_out] for name, own in found.items()}
     if left_out and not lakes and not any(found.values()):
         raise FileRefusedError("all files are skipped")
