@@ -238,8 +238,8 @@ class TotalFinder:
         count = len(self._numbers)
         for record, values in scan.ends[::-1]:
             rest = tuple(map(sub, scan.total, values))
-            # Among three rows, small ids such as 1, 2, 3 or 1, 1, 2 add up by chance.
-            by_chance = [at for at in range(1, 1 + count) if rest[0] == 2 and values[at] == rest[at] in range(10)]
+            # Numbers of one digit, such as the ids 1, 2, 3 or the quantities 8, 1, 1, 2, 4, add up by chance.
+            by_chance = [at for at in range(1, 1 + count) if values[at] == rest[at] in range(10)]
             filled = [at for at in range(1, 1 + count) if values[at] and at not in by_chance]
             equal = [at for at in filled if isclose(values[at], rest[at], abs_tol=0.005 * (abs(rest[at]) >= 10))]
             equal = [at for at in equal if rest[at + count] >= 2]
