@@ -129,8 +129,10 @@ async def use_cubes(cubes: Any, log: Transcript, owners: str) -> None:
     assert await call(following.next, 0.01) is None
     assert (await call(sales.delete, "sales", {"id": 5})).rows == 1
     assert (await call(following.next)).value == following.answer.value == 5
+    news = await call(following.with_failures)
     await call(following.close)
     assert await call(following.next) is None
+    assert (await anext(news, None) if inspect.isasyncgen(news) else next(news, None)) is None
 
     await call(sales.create_branch, "plan")
     await call(sales.create_branch, "live", follow=True)
