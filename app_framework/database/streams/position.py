@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass, replace
 
 from app_framework.database.versions.receipt import Receipt, Receipts
 
@@ -25,6 +25,7 @@ class TablePosition:
     is_complete: bool = False  # whether the table has been at the end of the stream
     has_gap: bool = False  # whether a gap was accepted, so that the stream could not give the same rows again
     keep: str = ""  # the setting of the table
+    previous_names: Sequence[str] = ()  # those of columns, under which fields of messages were taken too
     retained_from: str = ""  # the boundary of `keep` up to which key records were dropped
     rejected: Sequence[tuple[int, int]] = ()  # the number of rejected changes from each version on, oldest first
 
@@ -34,7 +35,12 @@ class TablePosition:
         if not (stored := receipts.of(STREAM_POSITION.format(table))):
             return None
         fields = json.loads(stored[-1].digest)
-        return TablePosition(**{**fields, "rejected": tuple(map(tuple, fields["rejected"]))})
+        position = TablePosition(**{**fields, "rejected": tuple(map(tuple, fields["rejected"]))})
+        return replace(position, previous_names=tuple(position.previous_names))
+
+    def fits(self, declaration: str, previous_names: Iterable[str]) -> bool:
+        """Return whether the rows are those of some settings. A previous name that is given up takes no values away."""
+        return self.declaration == declaration and {*previous_names} <= {*self.previous_names}
 
     def write_receipt(self, table: str) -> Receipt:
         """Return the receipt that stores this as the position of a table."""

@@ -12,6 +12,7 @@ from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.errors import EngineError, ExpressionError, ModelError, ModelProblem
 from app_framework.database.loading.source_rows import write_condition
 from app_framework.database.model.quoting import names, quote
+from app_framework.database.model.renamed_columns import list_renames
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.properties import TableProperties
 from app_framework.database.streams.keyed_changes import ChangeRules
@@ -57,6 +58,13 @@ def hash_declaration(rules: ChangeRules, declared: TableProperties) -> str:
     selection = [source.subject, rules.where, source.version, source.deleted, sorted(table.key)]
     decisive = json.dumps([selection, types, keep, checks], sort_keys=True)
     return blake2b(decisive.encode(), digest_size=12).hexdigest()
+
+
+def map_previous_names(name: str, declared: TableProperties) -> dict[str, str]:
+    """Return the columns by their `renamed-from` in lower case, except names that a column has again."""
+    present = {column.casefold() for column in declared.columns}
+    renames = list_renames(declared.table(name).renamed_columns)
+    return {old.casefold(): new for new, old in renames if old.casefold() not in present}
 
 
 def _find_problems(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -27,17 +27,19 @@ _RANGE = re.compile(r"([0-9]{1,18})-([0-9]{1,18})")
 
 
 class ChangeReader:
-    """Reads the messages of one table.
+    """Reads the messages of one table. `previous_names` has columns by the names that older messages use for them.
 
     Attributes:
         ignored_fields: the first fields that have no column. The set is replaced and never changed.
     """
 
-    def __init__(self, table: TableSchema, source: SourceProperties) -> None:
+    def __init__(self, table: TableSchema, source: SourceProperties, previous_names: Mapping[str, str]) -> None:
         self.ignored_fields = frozenset[str]()
         self._columns = [*table.columns]
         self._by_spelling = {name.casefold(): name for name in table.columns}
-        self._known = {*table.columns, *source.deleted}
+        self._previous_names = previous_names
+        # The table may still have a column with a previous name, if a start has lacked `renamed-from`.
+        self._known = {name for name in (*table.columns, *source.deleted) if name.casefold() not in previous_names}
         self._required = [*table.key, *filter(None, [source.version])]
         self._subject = source.subject
         self._deleted = [(name, _write_marker(value)) for name, value in source.deleted.items()]
@@ -83,14 +85,20 @@ class ChangeReader:
             yield change, row
 
     def _match_names(self, item: dict[str, Any]) -> dict[str, Any]:
-        """Return an object with the letter case of the columns, and take note of its other fields."""
+        """Return an object with the names of the columns, and take note of its other fields."""
         matched = {}
+        previous = {}
         for name in item.keys() - self._known:
-            if column := self._by_spelling.get(name.casefold()):
+            if name.casefold() in self._previous_names:
+                previous[name.casefold()] = item[name]
+            elif column := self._by_spelling.get(name.casefold()):
                 matched[column] = item[name]
             elif len(self.ignored_fields) < IGNORED_FIELDS_MAX:
                 self.ignored_fields |= {name[:IGNORED_FIELDS_MAX]}
                 self._known.add(name[:IGNORED_FIELDS_MAX])
+        for name, column in self._previous_names.items():
+            if name in previous:
+                matched.setdefault(column, previous[name])
         return {**matched, **item}
 
     def _convert(self, found: Sequence[tuple[KeyedChange, dict[str, object]]]) -> None:

@@ -19,7 +19,7 @@ from app_framework.database.streams.key_records import KeyRecords, RejectedMessa
 from app_framework.database.streams.keyed_changes import ChangeRules
 from app_framework.database.streams.position import STREAM_POSITION, TablePosition
 from app_framework.database.streams.stream_commit import TableProgress, TableStep, list_left_out, read_progress
-from app_framework.feeds.streams.declaration import hash_declaration
+from app_framework.feeds.streams.declaration import hash_declaration, map_previous_names
 from app_framework.feeds.streams.messages import ChangeReader
 from app_framework.messaging.jetstream.reader import StreamMessage, StreamPosition
 
@@ -58,7 +58,8 @@ class StreamTableFeed(TableFeed):
         self._declaration = hash_declaration(rules, declared)
         self._keep = ", ".join(f"{column}: {period}" for column, period in declared.keep.items())
         self._keeps_values = any(map(count_retained_values, declared.keep.values()))
-        self._changes = ChangeReader(rules.table._of_source, declared.source)
+        self._previous_names = map_previous_names(name, declared)
+        self._changes = ChangeReader(rules.table._of_source, declared.source, self._previous_names)
         self._begins = True  # whether the next commit replaces all rows
         self._outdated = 0
 
@@ -89,7 +90,9 @@ class StreamTableFeed(TableFeed):
     @property
     def is_redeclared(self) -> bool:
         """Whether the rows come from other settings, and it is not decided yet whether the stream is read again."""
-        return not self._begins and self.stored is not None and self.stored.position.declaration != self._declaration
+        if self._begins or self.stored is None:
+            return False
+        return not self.stored.position.fits(self._declaration, self._previous_names)
 
     @property
     def needs_commit(self) -> bool:
@@ -137,7 +140,8 @@ class StreamTableFeed(TableFeed):
             position = TablePosition(self.source.stream, "", secrets.token_hex(8), rejected=rejected)
         else:
             position = before.position
-        position = replace(position, declaration=self._declaration, keep=self._keep, **asdict(end))
+        names = tuple(self._previous_names)
+        position = replace(position, declaration=self._declaration, keep=self._keep, previous_names=names, **asdict(end))
         records_max = self.source.max_tombstones
         return TableStep(self._rules, self.state, records_max, before, position, forgets_boundary=forgets_boundary)
 

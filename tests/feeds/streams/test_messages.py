@@ -308,3 +308,30 @@ def test_a_node_that_starts_without_its_stream_is_behind(
     distribution.settle()
     assert read_outcome(node) == Outcome(dict.fromkeys("ab", (1, "EMEA", 1)))
     assert read_status(node)["lag"] == 0
+
+
+@pytest.mark.parametrize("is_forgotten_first", [False, True])
+def test_a_renamed_column_takes_the_field_with_its_previous_name(
+    distribution: DistributionTestHelper, stream: StreamTester, is_forgotten_first: bool
+) -> None:
+    stream.publish(SUBJECT, trade("a", size=5), trade("gone"), cancel("gone", 2))
+    configuration = describe_risk()
+    node = start(distribution, configuration)
+    columns = configuration["database"]["tables"]["trades"]["columns"]
+    del columns["size"]
+    configuration["schemas"]["Risk"]["cubes"]["risk"]["measures"]["sizes"] = {"sum": "lots"}
+
+    def deploy(lots: object) -> dict[str, object]:
+        columns["lots"] = lots
+        configure(configuration)
+        distribution.restart(node)
+        return {id_: size for id_, (_, _, size) in read_outcome(node, fresh=True).rows.items()}
+
+    if is_forgotten_first:
+        assert deploy("int") == {"a": None}
+    other_case = {name.upper(): value for name, value in trade("d", size=8).items()}
+    stream.publish(SUBJECT, trade("b", size=6), trade("c", lots=7), other_case, trade("e", lots=None))
+    expected = {"a": 5, "b": 6, "c": 7, "d": 8, "e": None}
+    assert deploy({"type": "int", "renamed-from": "size"}) == expected
+    assert "fieldsWithoutColumn" not in read_status(node)
+    assert deploy("int") == expected
