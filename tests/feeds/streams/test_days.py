@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from app_framework.testing import DistributionTestHelper
-from tests.feeds.streams.trades import SUBJECT, app, cancel, configure, describe_layout, trade
+from app_framework.testing import DistributionTestHelper, StreamTester
+from tests.feeds.streams.trades import (
+    DAY,
+    SUBJECT,
+   
+    app,
+    cancel,
+    configure,
+    describe_layout,
+    read_outcome,
+    trade,
+)
 
 
 @pytest.mark.slow
@@ -45,3 +56,32 @@ def test_old_days_go_with_their_tombstones_and_do_not_return(
     assert read() == [[14]]
     stream.publish(SUBJECT, trade("x", as_of="2027-01-01"), trade("x", as_of="2027-01-06"))
     assert read(levels=["as_of"]) == [[f"2027-01-0{day}", 2 * day] for day in (5, 6, 7)]
+
+
+def describe_days(layout: str, period: str) -> tuple[dict[str, Any], dict[str, dict[str, object]]]:
+    """Return a layout with `keep`, whose default day is that of the last marker."""
+    configuration, nodes = describe_layout(layout)
+    tables = configuration["database"]["tables"]
+    tables["trades"]["keep"] = {"as_of": period}
+    source = {"stream": "TRADES", "subject": "closed.all", "deleted": {"op": "cancel"}}
+    tables["closed"] = {"key": "as_of", "columns": {"as_of": "date"}, "source": source}
+    as_of = {"levels": ["as_of"], "slicing": True, "default": {"max": "closed.as_of"}}
+    configuration["schemas"]["Risk"]["cubes"]["risk"]["dimensions"]["AsOf"] = as_of
+    return configuration, nodes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("layout", "cube"), [("shards", "risk"), ("desks", "firm")])
+def test_a_rejected_marker_marks_the_results_of_a_query_cube(
+    distribution: DistributionTestHelper, stream: StreamTester, layout: str, cube: str
+) -> None:
+    configuration, nodes = describe_days(layout, "last 3 values")
+    configure(configuration)
+    stream.publish(SUBJECT, trade("a"), trade("b", desk="US"))
+    stream.publish("closed.all", {"as_of": DAY})
+    emea, _ = distribution.cluster(app, nodes=nodes)
+    distribution.settle()
+    assert not read_outcome(emea, cube).left_out
+    stream.publish("closed.all", {"as_of": "06.01.2027"})
+    distribution.settle()
+    assert read_outcome(emea, cube).left_out
