@@ -22,7 +22,7 @@ from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.database import Database, core_of
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.database.model.quoting import quote
-from app_framework.database.model.schema import is_logged
+from app_framework.database.model.schema import TableSchema, is_logged
 from app_framework.database.retention import INTERVAL_S, RETRY_S, BaseRetention, write_boundary
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import RETAINED_FROM
@@ -30,6 +30,7 @@ from app_framework.database.versions.row_origins import RowOrigins
 
 if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import CommitListener
+    from app_framework.database.core import DatabaseCore
     from app_framework.database.engine.duckdb import Cursor
 
 _logger = logging.getLogger("app_framework.database.retention")
@@ -48,17 +49,23 @@ class RetainedValues:
     condition: Condition  # selects these rows, unless a commit has changed the answer meanwhile
 
 
+def write_counted(core: DatabaseCore, table: TableSchema, column: str) -> str:
+    """Return the condition for the rows whose values count: those up to the defaults of the cubes."""
+    name = quote(column)
+    anchors = [
+        anchor
+        for of_cube in core.retention_anchors.values()
+        for anchor in of_cube
+        if anchor.applies_to(table.name, table.columns[column].type)
+    ]
+    return " AND ".join([f"{name} IS NOT NULL", *(f"{name} <= ({anchor.sql})" for anchor in anchors)])
+
+
 def find_retained(cursor: Cursor, database: Database, table: str, column: str, count: int) -> RetainedValues:
     """Return the last values of a column in master, up to the lowest default of the cubes that read the table."""
     name = quote(column)
     kind = database.tables[table].columns[column].type
-    anchors = [
-        anchor
-        for of_cube in core_of(database).retention_anchors.values()
-        for anchor in of_cube
-        if anchor.applies_to(table, kind)
-    ]
-    counted = " AND ".join([f"{name} IS NOT NULL", *(f"{name} <= ({anchor.sql})" for anchor in anchors)])
+    counted = write_counted(core_of(database), database.tables[table], column)
     rows = cursor.rows(f"SELECT DISTINCT {name} FROM {quote(table)} WHERE {counted} ORDER BY 1 DESC LIMIT {count + 1}")
     first = rows[:count][-1][0] if rows else None
     bound = f"CAST(? AS {kind.sql})"

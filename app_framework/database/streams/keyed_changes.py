@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -25,6 +25,10 @@ if TYPE_CHECKING:
     from app_framework.database.commits.replay import Replay
 
 REASON_CHARS_MAX = 500
+_DROPPED = (
+    "`keep` has dropped the rows before {}, and counts back from an earlier value now. Let it retain more values,"
+    " so that the table reads its stream again"
+)
 _LOWEST = -(2**63)
 _HIGHEST = 2**63 - 1
 
@@ -37,6 +41,7 @@ class ChangeRules:
     version: str = ""  # the column that orders the changes of a key; without one, the later change wins
     where: str = ""  # the SQL of the condition for the table's rows
     period: str = ""  # the column of `keep`, which is in the key
+    retained_values: int | None = None  # their number in `keep: last N values`
 
 
 @dataclass(slots=True)
@@ -91,8 +96,18 @@ class KeyedWriter:
         self._keys = defaultdict[str | None, _Key](_Key)
         self._replaced_rejected: list[int] = []
 
-    def apply(self, changes: Sequence[KeyedChange], dismissals: Sequence[Dismissal], retained_from: str) -> None:
-        """Change the rows and the records. Changes before `retained_from` are ignored, unless that is empty."""
+    def apply(
+        self,
+        changes: Sequence[KeyedChange],
+        dismissals: Sequence[Dismissal],
+        retained_from: str,
+        keeps_older: Callable[[], bool],
+    ) -> None:
+        """Change the rows and the records.
+
+        Changes before `retained_from` are ignored, unless that is empty. Their rows are rejected instead if
+        `keeps_older` says that `keep` would retain them now: their tombstones are gone, so they cannot be taken.
+        """
         for dismissal in dismissals:
             self._records.dismiss(dismissal.dismissed)
         if dismissals:
@@ -107,29 +122,35 @@ class KeyedWriter:
             self._cursor.append(f"temp.main.{BATCH}", [ROW_NUMBER, *columns], rows)
             examined = self._examine(retained_from)
             self._read_stored({row[0]: row[1] for row in examined})
-            self._decide(changes, examined)
-            self._write_records(dismissals)
+            self._decide(changes, [row[:-1] for row in examined if not row[-1]])
             self._write_rows(len(changes))
+            expired = [row for row in examined if row[-1] and row[4] and not changes[row[0]].is_deletion]
+            if expired and keeps_older():
+                problems = (RowProblem(0, self._rules.period, _DROPPED.format(retained_from)),)
+                for number, key, version, period, *_ in expired:
+                    self._reject(changes[number], problems, key, version, period)
+            self._write_records(dismissals)
         finally:
             with suppress(DatabaseError):
                 self._cursor.execute(f"DROP TABLE IF EXISTS temp.{BATCH}")
 
     def _examine(self, retained_from: str) -> Sequence[Any]:
-        """Return the number, key, version, period, result of `where` and failure of checks of this node's changes."""
+        """Return the number, key, version, period, `where`, failure of checks and expiry of this node's changes."""
         table = self._table
         conditions = ["true"]
         if table.parts:
             conditions.append(f"(NOT ({self._has_key}) OR {table.parts.write_condition(table.columns)})")
         period = "NULL"
+        has_expired = "false"
         if name := self._rules.period:
             period = f"CAST({quote(name)} AS VARCHAR)"
             if retained_from:
                 first = f"CAST({literal(retained_from)} AS {table.columns[name].type.sql})"
-                conditions.append(f"({quote(name)} < {first}) IS NOT TRUE")
+                has_expired = f"{quote(name)} < {first}"
         is_wanted = f"TRY(({self._rules.where}) IS TRUE)" if self._rules.where else "true"
         has_failed = " OR ".join(check.failure for check in table.checks) or "false"
         return self._cursor.rows(
-            f"SELECT {ROW}, {self._key}, {self._version}, {period}, {is_wanted}, {has_failed}"
+            f"SELECT {ROW}, {self._key}, {self._version}, {period}, {is_wanted}, {has_failed}, {has_expired}"
             f" FROM {BATCH} AS {quote(table.name)} WHERE {' AND '.join(conditions)} ORDER BY 1"
         )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,11 +14,14 @@ from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.feeding.misfits import extend_history
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Condition, Delete
+from app_framework.database.model.quoting import quote
 from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.streams.key_records import KeyRecords, RecordCounts, prepare_key_records
 from app_framework.database.streams.keyed_changes import ChangeRules, Dismissal, KeyedChange, KeyedWriter
 from app_framework.database.streams.position import TablePosition
+from app_framework.database.value_retention import write_counted
 from app_framework.database.versions.branches import MASTER
+from app_framework.database.versions.history import present_rows
 from app_framework.database.versions.receipt import RETAINED_FROM, Receipts
 from app_framework.errors import UserError
 
@@ -108,7 +112,9 @@ def _apply_step(core: DatabaseCore, replay: Replay, step: TableStep, files: list
         records.drop_before(first, table.columns[step.rules.period].type)
         counts = records.count()
     writer = KeyedWriter(replay, step.rules, records, counts)
-    writer.apply(step.changes, step.dismissals, position.retained_from)
+    writer.apply(
+        step.changes, step.dismissals, position.retained_from, partial(_keeps_older, core, replay.cursor, step)
+    )
     _check_room(step, counts, writer.counts)
     position = _publish_rejected(core, replay, step, position, writer.counts.rejected)
     version = replay.ledger.version()
@@ -136,6 +142,15 @@ def _find_later_boundary(cursor: Cursor, step: TableStep) -> str:
     kind = table.columns[step.rules.period].type.sql
     is_later = not known or cursor.rows(f"SELECT CAST(? AS {kind}) > CAST(? AS {kind})", [first, known])[0][0]
     return first if is_later else ""
+
+
+def _keeps_older(core: DatabaseCore, cursor: Cursor, step: TableStep) -> bool:
+    """Return whether a table has fewer values than it retains, as after a mistyped date has been withdrawn."""
+    rules = step.rules
+    if rules.retained_values is None:
+        return False
+    rows = f"{present_rows(rules.table)} WHERE {write_counted(core, rules.table, rules.period)}"
+    return cursor.count(f"SELECT count(DISTINCT {quote(rules.period)}) FROM {rows}") < rules.retained_values  # noqa: S608
 
 
 def _check_room(step: TableStep, before: RecordCounts, after: RecordCounts) -> None:

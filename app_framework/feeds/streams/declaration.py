@@ -13,6 +13,7 @@ from app_framework.database.errors import EngineError, ExpressionError, ModelErr
 from app_framework.database.loading.source_rows import write_condition
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.renamed_columns import list_renames
+from app_framework.database.model.retention_period import count_retained_values
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.properties import TableProperties
 from app_framework.database.streams.keyed_changes import ChangeRules
@@ -44,7 +45,8 @@ def read_rules(
             problems += error.problems
     if problems:
         raise ModelError(problems)
-    return ChangeRules(table, declared.source.version, where, next(iter(declared.keep), ""))
+    column, period = next(iter(declared.keep.items()), ("", ""))
+    return ChangeRules(table, declared.source.version, where, column, count_retained_values(period))
 
 
 def hash_declaration(rules: ChangeRules, declared: TableProperties) -> str:

@@ -13,7 +13,6 @@ from typing_extensions import override
 
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import GRACE_S, TableFeed
-from app_framework.database.model.retention_period import count_retained_values
 from app_framework.database.properties import TableProperties
 from app_framework.database.streams.key_records import KeyRecords, RejectedMessage
 from app_framework.database.streams.keyed_changes import ChangeRules
@@ -57,7 +56,6 @@ class StreamTableFeed(TableFeed):
         self._reading_of_stream = reading
         self._declaration = hash_declaration(rules, declared)
         self._keep = ", ".join(f"{column}: {period}" for column, period in declared.keep.items())
-        self._keeps_values = any(map(count_retained_values, declared.keep.values()))
         self._previous_names = map_previous_names(name, declared)
         self._changes = ChangeReader(rules.table._of_source, declared.source, self._previous_names)
         self._begins = True  # whether the next commit replaces all rows
@@ -134,14 +132,16 @@ class StreamTableFeed(TableFeed):
         forgets_boundary = False
         if before is None and self.stored is not None:
             # A boundary in days follows only from its period, and one in values from the rows.
-            forgets_boundary = self.stored.position.keep != self._keep or self._keeps_values
+            forgets_boundary = self.stored.position.keep != self._keep or self._rules.retained_values is not None
         if before is None:
             rejected = self.stored.position.rejected if self.stored else ()  # older versions can still be read
             position = TablePosition(self.source.stream, "", secrets.token_hex(8), rejected=rejected)
         else:
             position = before.position
         names = tuple(self._previous_names)
-        position = replace(position, declaration=self._declaration, keep=self._keep, previous_names=names, **asdict(end))
+        position = replace(
+            position, declaration=self._declaration, keep=self._keep, previous_names=names, **asdict(end)
+        )
         records_max = self.source.max_tombstones
         return TableStep(self._rules, self.state, records_max, before, position, forgets_boundary=forgets_boundary)
 

@@ -11,7 +11,7 @@ from app_framework.testing import DistributionTestHelper, StreamTester
 from tests.feeds.streams.trades import (
     DAY,
     SUBJECT,
-   
+    Outcome,
     app,
     cancel,
     configure,
@@ -85,3 +85,37 @@ def test_a_rejected_marker_marks_the_results_of_a_query_cube(
     stream.publish("closed.all", {"as_of": "06.01.2027"})
     distribution.settle()
     assert read_outcome(emea, cube).left_out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mistyped", ["marker", "trade"])
+def test_messages_before_a_withdrawn_boundary_are_not_ignored_in_silence(
+    distribution: DistributionTestHelper, stream: StreamTester, mistyped: str
+) -> None:
+    configuration, nodes = describe_days("one", "last 1 values")
+    subject = "closed.all"
+    if mistyped == "trade":
+        configuration["schemas"] = describe_layout("one")[0]["schemas"]
+        subject = SUBJECT
+    configure(configuration)
+    stream.publish(SUBJECT, trade("a"))
+    stream.publish("closed.all", {"as_of": DAY})
+    (node,) = distribution.cluster(app, nodes=nodes)
+    if mistyped == "marker":
+        stream.publish(SUBJECT, trade("open", as_of="2027-01-06"))
+    stream.publish(subject, trade("typo", as_of="2072-01-05"))
+    distribution.until(lambda: "a" not in read_outcome(node, where={"as_of": DAY}).rows, "1m")
+    stream.publish(SUBJECT, trade("late", as_of="2027-01-04"))
+    assert not read_outcome(node, fresh=True).left_out
+
+    stream.publish(subject, cancel("typo", 2, as_of="2072-01-05"))
+    distribution.settle()
+    stream.publish(SUBJECT, trade("b"), cancel("c", 1))
+    assert read_outcome(node, fresh=True) == Outcome({}, 1)
+    assert "retain more values" in node.client.get("/streams/TRADES/rejected").text
+
+    configuration["database"]["tables"]["trades"]["keep"] = {"as_of": "last 2 values"}
+    configure(configuration)
+    distribution.restart(node)
+    expected = Outcome(dict.fromkeys("ab", (1, "EMEA", 1)))
+    distribution.until(lambda: read_outcome(node, where={"as_of": DAY}) == expected, "1m")
