@@ -85,6 +85,22 @@ def test_it_shows_each_effect(folder, stored, configure, check):
     ) in output
 
 
+def test_it_says_that_a_table_reads_its_stream_again(configure, run_node, check, installed):
+    installed("database", "olap", "messaging", "nats")
+
+    def declare(**source):
+        trades = {"key": "id", "columns": {"id": "int"}, "source": {"stream": "TRADES", **source}}
+        configure(more={"nats": {"streams": {"TRADES": {"subjects": ["trades"]}}}}, trades=trades)
+
+    declare()
+    with run_node():
+        pass
+    declare(every="1s")
+    assert "trades keep 0 rows" in check()[1]
+    declare(where="id > 1")
+    assert "trades reload from the first message of stream TRADES" in check()[1]
+
+
 def test_it_works_beside_a_running_node_until_something_is_written(folder, configure, run_node, af):
     (folder / "sales.csv").write_text("id\n1\n")
     configure(database={"path": None}, sales=SALES)

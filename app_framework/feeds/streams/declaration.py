@@ -17,6 +17,8 @@ from app_framework.database.model.retention_period import count_retained_values
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.properties import TableProperties
 from app_framework.database.streams.keyed_changes import ChangeRules
+from app_framework.database.streams.position import TablePosition
+from app_framework.database.versions.receipt import Receipts
 from app_framework.errors import near_matches
 from app_framework.messaging.errors import InvalidSubjectError
 from app_framework.messaging.subject import check_pattern
@@ -60,6 +62,24 @@ def hash_declaration(rules: ChangeRules, declared: TableProperties) -> str:
     selection = [source.subject, rules.where, source.version, source.deleted, sorted(table.key)]
     decisive = json.dumps([selection, types, keep, checks], sort_keys=True)
     return blake2b(decisive.encode(), digest_size=12).hexdigest()
+
+
+def is_read_again(
+    cursor: Cursor, table: TableSchema, declared: TableProperties, references: Sequence[Reference]
+) -> bool:
+    """Return whether the stored rows of a table come from another stream or from other settings.
+
+    Raises:
+        ModelError: its declaration has errors.
+    """
+    assert declared.source is not None
+    declaration = hash_declaration(read_rules(cursor, table, declared, references), declared)
+    receipts = Receipts(cursor)
+    receipts.prepare()
+    if (position := TablePosition.read(receipts, table.name)) is None:
+        return False
+    previous_names = map_previous_names(table.name, declared)
+    return position.stream != declared.source.stream or not position.fits(declaration, previous_names)
 
 
 def map_previous_names(name: str, declared: TableProperties) -> dict[str, str]:
