@@ -76,7 +76,7 @@ class _Key:
 
 
 class KeyedWriter:
-    """Applies one batch to one table in an open transaction.
+    """Applies one batch to one table in an open transaction. `key` is that of its position.
 
     Attributes:
         counts: the numbers of the table's records, before and then after the batch.
@@ -84,7 +84,9 @@ class KeyedWriter:
         outdated: the number of changes that were older than their key.
     """
 
-    def __init__(self, replay: Replay, rules: ChangeRules, records: KeyRecords, counts: RecordCounts) -> None:
+    def __init__(
+        self, replay: Replay, rules: ChangeRules, key: Sequence[str], records: KeyRecords, counts: RecordCounts
+    ) -> None:
         self.counts = counts
         self.rejected: list[RejectedRow] = []
         self.outdated = 0
@@ -92,6 +94,7 @@ class KeyedWriter:
         self._cursor = replay.cursor
         self._rules = rules
         self._table = rules.table
+        self._key_columns = key
         self._records = records
         self._keys = defaultdict[str | None, _Key](_Key)
         self._replaced_rejected: list[int] = []
@@ -264,7 +267,7 @@ class KeyedWriter:
     @property
     def _key(self) -> str:
         """The SQL of a text that is equal exactly for equal keys. Lengths keep the values of several columns apart."""
-        texts = [write_stable_text(quote(name), self._table.columns[name].type) for name in sorted(self._table.key)]
+        texts = [write_stable_text(quote(name), self._table.columns[name].type) for name in self._key_columns]
         parts = [f"length({text}), ':', {text}" for text in texts[:-1]]
         return f"CASE WHEN {self._has_key} THEN concat({', '.join([*parts, texts[-1]])}) END"
 

@@ -25,6 +25,7 @@ class TablePosition:
     is_complete: bool = False  # whether the table has been at the end of the stream
     has_gap: bool = False  # whether a gap was accepted, so that the stream could not give the same rows again
     keep: str = ""  # the setting of the table
+    key: Sequence[str] = ()  # the columns of the key, in the order of their values in key records
     previous_names: Sequence[str] = ()  # those of columns, under which fields of messages were taken too
     retained_from: str = ""  # the boundary of `keep` up to which key records were dropped
     rejected: Sequence[tuple[int, int]] = ()  # the number of rejected changes from each version on, oldest first
@@ -36,7 +37,7 @@ class TablePosition:
             return None
         fields = json.loads(stored[-1].digest)
         position = TablePosition(**{**fields, "rejected": tuple(map(tuple, fields["rejected"]))})
-        return replace(position, previous_names=tuple(position.previous_names))
+        return replace(position, key=tuple(position.key), previous_names=tuple(position.previous_names))
 
     def fits(self, declaration: str, previous_names: Iterable[str]) -> bool:
         """Return whether the rows are those of some settings. A previous name that is given up takes no values away."""

@@ -111,7 +111,7 @@ def _apply_step(core: DatabaseCore, replay: Replay, step: TableStep, files: list
         position = replace(position, retained_from=first)
         records.drop_before(first, table.columns[step.rules.period].type)
         counts = records.count()
-    writer = KeyedWriter(replay, step.rules, records, counts)
+    writer = KeyedWriter(replay, step.rules, position.key, records, counts)
     writer.apply(
         step.changes, step.dismissals, position.retained_from, partial(_keeps_older, core, replay.cursor, step)
     )

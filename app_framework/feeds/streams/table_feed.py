@@ -138,6 +138,9 @@ class StreamTableFeed(TableFeed):
             position = TablePosition(self.source.stream, "", secrets.token_hex(8), rejected=rejected)
         else:
             position = before.position
+        # Key records outlast new names for the columns of the key, and another order of them.
+        key = tuple(self._previous_names.get(name.casefold(), name) for name in position.key)
+        position = replace(position, key=key if {*key} == {*self._rules.table.key} else tuple(self._rules.table.key))
         names = tuple(self._previous_names)
         position = replace(
             position, declaration=self._declaration, keep=self._keep, previous_names=names, **asdict(end)

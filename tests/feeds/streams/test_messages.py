@@ -335,3 +335,19 @@ def test_a_renamed_column_takes_the_field_with_its_previous_name(
     assert deploy({"type": "int", "renamed-from": "size"}) == expected
     assert "fieldsWithoutColumn" not in read_status(node)
     assert deploy("int") == expected
+
+
+def test_tombstones_outlast_a_renamed_key_column_when_the_stream_is_not_read_again(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    stream.publish(SUBJECT, trade("a"), cancel("gone", 2))
+    node = start(distribution, describe_risk())
+    stream.purge()
+    configuration = describe_risk(table={"key": ["value_date", "trade_id"]}, **{"accept-gap-after": 2})
+    columns = configuration["database"]["tables"]["trades"]["columns"]
+    columns["value_date"] = {"type": columns.pop("as_of"), "renamed-from": "as_of"}
+    configuration["schemas"]["Risk"]["cubes"]["risk"]["dimensions"]["AsOf"] = ["value_date"]
+    configure(configuration)
+    distribution.restart(node)
+    stream.publish(SUBJECT, trade("gone"), trade("b"))
+    assert [*read_outcome(node, fresh=True).rows] == ["a", "b"]
