@@ -31,6 +31,9 @@ _WORDS = frozenset(
 """The codes that are also words or names. They alone prove nothing."""
 _SIGN = re.compile(r"[$\u00a3\u00a5\u20a0-\u20bf]|(?<![^\W\d_])(?:euro|dollar|yen|franc)s?(?![^\W\d_])", re.IGNORECASE)
 """A currency in a name, other than by its code."""
+_TITLE = re.compile(r"(?:\b(?:currency|ccy|devise|moneda|moeda)|w ?(?:ä|ae)hrung)(?: iso)?(?P<code> code| id)?$")
+"""The last words in the name of a column of currencies."""
+_NO_CURRENCY = frozenset({"N/A", "NA", "NULL", "NONE", "UNKNOWN", "-", "?", "Y", "N", "YES", "NO"})
 CODES_SHARE_MIN = 0.75
 """The share of a column's values that must be codes. The others may be withdrawn ones, or words for none."""
 
@@ -91,9 +94,18 @@ def _list_currencies(
     reader: Reader, table: JoinedColumns
 ) -> Iterator[tuple[ColumnProfile, list[str], tuple[str, ...]]]:
     for column in table.columns:
-        is_short = column.distinct <= 2 * len(CURRENCIES) and column.length - column.spaces < 4
-        if column.kind == "text" and is_short and (codes := _read_codes(reader, table.rows, column)):
+        may_have_codes = _is_titled(column) or (column.kind == "text" and column.length - column.spaces < 4)
+        is_few = column.distinct <= 2 * len(CURRENCIES)
+        if may_have_codes and is_few and (codes := _read_codes(reader, table.rows, column)):
             yield column, codes, table.path
+
+
+def _is_titled(column: ColumnProfile) -> bool:
+    """Return whether the name of a column says that it has currencies, which may then be written in any way."""
+    title = _TITLE.search(" ".join(word for word in column.words if word not in ("name", "symbol")))
+    if title is None or has_word(column.words, w.AMOUNTS | w.PRICES):  # as "amount in local currency" does not
+        return False
+    return column.kind == "text" or (column.kind == "integer" and bool(title["code"]))
 
 
 def _read_codes(reader: Reader, rows: str, column: ColumnProfile) -> list[str]:
@@ -106,7 +118,12 @@ def _read_codes(reader: Reader, rows: str, column: ColumnProfile) -> list[str]:
     of_rows = sum(counts[code] for code in codes) >= CODES_SHARE_MIN * sum(counts.values()) and 2 * len(codes) > len(
         counts
     )
-    return codes if (of_values or of_rows) and not _WORDS.issuperset(codes) else []
+    are_codes = (of_values or of_rows) and not _WORDS.issuperset(codes)
+    if are_codes and len(codes) > 1:
+        return codes  # the other values do not change the guard, and accepted warnings know only these
+    if _is_titled(column):
+        return [value for value in counts if value not in _NO_CURRENCY]
+    return codes if are_codes else []
 
 
 def _list_namesakes(currency: ColumnProfile, numbers: Sequence[ColumnRole]) -> list[str]:

@@ -88,3 +88,39 @@ def test_a_saved_application_stops_adding_when_a_second_currency_arrives(opened:
     Path("sales.csv").write_text(ROWS)
     with run_saved(folder / "shop") as client:
         assert add_up(client) == [[None, 7, 3]]
+
+
+@pytest.mark.parametrize(
+    ("column", "values", "total"),
+    [
+        ("currency", ["EUR", "JPY", "BTC"], None),
+        ("Currency Code", ["USD", "USD", "CNH"], None),
+        ("Währung", ["€", "€", "$"], None),
+        ("payment_currency", ["Euro", "Yen", "Yen"], None),
+        ("currency_id", [978, 392, 978], None),
+        ("currency", ["EUR", "eur", "n/a"], 3017),
+        ("foreign_currency", ["yes", "no", "no"], 3017),
+        ("currency_type", ["cash", "card", "cash"], 3017),
+    ],
+)
+def test_a_column_that_is_called_currency_needs_no_standard_codes(
+    column: str, values: list[object], total: int | None
+) -> None:
+    with open_cube(sales={column: values, "amount": [10, 3000, 7]}) as cube:
+        assert [*cube.query("amount")] == [(total,)]
+
+
+@pytest.mark.parametrize("name", ["sales", "sales/*/*.csv"])
+def test_the_currency_may_be_in_the_names_of_folders(opened: Open, folder: Path, name: str) -> None:
+    for month, currency in enumerate(("EUR", "JPY"), 1):
+        Path(f"sales/currency={currency}").mkdir(parents=True)
+        rows = f"day,amount\n2024-0{month}-01,10\n2024-0{month}-27,7\n"
+        Path(f"sales/currency={currency}/sales.csv").write_text(rows)
+
+    def ask(client: httpx.Client) -> Any:
+        return query(client, "amount"), query(client, "amount", levels=["currency"])
+
+    expected = [[None]], [["EUR", 17], ["JPY", 17]]
+    assert read(opened, name, "--save", "shop", visit=ask)[1] == expected
+    with run_saved(folder / "shop") as client:
+        assert ask(client) == expected
