@@ -1,7 +1,7 @@
 """Expressions over amounts, which are decimals in the engine and doubles for users. See `model/amounts.py`.
 
-Sums, differences, choices and products of amounts and exact numbers are computed as decimals, as long as no value of
-their types can overflow. Everywhere else, such a result becomes a double first, so that it means what a double means.
+Sums, differences, choices, products and `round` of amounts and exact numbers are computed as decimals, as long as no
+value of their types can overflow. Elsewhere, such a result becomes a double first, and means what a double means.
 The SQL never casts an amount to a decimal. It therefore stays right when a column is widened to doubles.
 """
 
@@ -110,6 +110,8 @@ def _combine(node: Node, operands: Sequence[_Number]) -> _Number:
     if _read_function(node) == "*":
         # With a bound of zero, the other factor could have any size.
         return replace(choice, bound=math.prod(max(bound, 1) for bound in bounds), places=sum(places))
+    if _read_function(node) == "round":
+        return replace(choice, bound=choice.bound + 1, places=min(choice.places, _read_rounded_places(node) or 0))
     return replace(choice, bound=sum(bounds)) if _read_function(node) in ("+", "-") else choice
 
 
@@ -135,8 +137,19 @@ def _locate_operands(node: Node) -> list[TreePosition]:
     if node["type"] == "OPERATOR_COALESCE":
         return [(node["children"], i) for i in range(len(node["children"]))]
     function = _read_function(node)
+    if function == "round" and _read_rounded_places(node) is not None:
+        return [(node["arguments"][0], "expression")]
     first = 0 if function in ("+", "-", "*") else _CHOICES.get(function)
     return [] if first is None else [(argument, "expression") for argument in node["arguments"][first:]]
+
+
+def _read_rounded_places(node: Node) -> int | None:
+    """Return the places that a call of `round` keeps; None unless they are a constant from 0 on."""
+    if len(node["arguments"]) != 2:
+        return 0 if len(node["arguments"]) == 1 else None
+    places = node["arguments"][1]["expression"]
+    literal = places["literal"] if places["class"] == "CONSTANT" else {}
+    return int(literal["text"]) if literal.get("kind") == "INTEGER" and literal["text"].isdecimal() else None
 
 
 def _locate_children(part: Any) -> Iterator[TreePosition]:

@@ -43,6 +43,7 @@ MEASURES: Mapping[str, object] = {
     "unpaid": {"sum": "greatest(billed - coalesce(paid, 0), 0)"},
     "revenue": {"sum_product": ["price", "units"]},
     "gross": {"sum": "price * 1.19"},
+    "taxes": {"sum": "round(price * 0.15, 2) - round(paid) + round(billed, 6)"},
     "gains": {"long": "billed - paid"},
     "largest": {"max": "price * units"},
     "owing": {"count": "CASE WHEN billed - paid - refunded <> 0 THEN 1 END"},
@@ -87,6 +88,14 @@ def test_a_customer_who_has_paid_everything_owes_nothing(ledger: CubeTester) -> 
 
     assert [list_customers(condition) for condition in ({"above": 0}, {"below": 0}, 0)] == [["Elm"], [], ["Alder"]]
     assert repr(ledger.query(["amount", "mean"], ["customer"]).rows) == "[('Alder', 0.0, 0.0), ('Elm', 40.0, 20.0)]"
+
+
+def test_half_a_cent_is_rounded_up(tmp_path: Path) -> None:
+    measures = {"lines": {"sum": "round(amount * 1.15, 2)"}, "whole": {"formula": "round(amount * 1.15, 2)"}}
+    with open_ledger(write_csv(tmp_path, "customer,amount\nElm,1.10\n"), measures) as ledger:
+        assert repr(ledger.query(["lines", "whole"]).rows) == "[(1.27, 1.27)]"
+        ledger.insert("ledger", [{"customer": "Fir", "amount": 2.00001}])  # which widens the column
+        assert ledger.query(["lines"], ["customer"]).rows[-1] == ("Fir", 2.3)
 
 
 def test_a_finer_bound_is_not_rounded(ledger: CubeTester) -> None:
