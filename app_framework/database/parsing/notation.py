@@ -18,6 +18,8 @@ NULL_WORDS = frozenset({"NA", "N/A", "n/a", "#N/A", "NULL", "null", "None", "non
 """The words that mean a missing value among numbers and dates, unless the setting `null_words` is off."""
 FORMULA_ERRORS = frozenset({"#REF!", "#VALUE!", "#DIV/0!", "#NAME?", "#NUM!", "#NULL!"})
 """The results of broken formulas. They hide a value, so they are doubts until a setting lists them."""
+FAILED_LOOKUP = "#N/A"
+"""The one of the null words that hides a value in the same way."""
 ERROR_WORDS = FORMULA_ERRORS | {"NaN", "nan"}
 """The results of calculations that failed. They mean a missing value only if the setting `null_words` is on."""
 

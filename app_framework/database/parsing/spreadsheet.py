@@ -103,7 +103,7 @@ def write_sheet(
     rows = area.rows
     with _opened(path, target.with_suffix(".zip"), file) as book:
         found = _choose_sheet(book, sheet, file)
-        details = sheet_details(path, found.name, area)
+        details = sheet_details(path, found.name, book.sheet_names.index(found.name), area)
         merges = details.merged or found.merged_cell_ranges or []
         if details.without_result:
             raise FileRefusedError(

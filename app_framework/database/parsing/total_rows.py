@@ -360,7 +360,7 @@ def _confirm_suspects(scan: _Scan) -> tuple[set[_Suspect], dict[_Suspect, _Group
     clear = [suspect for suspect, rows in found.items() if rows.is_clear and not _only_resembles_a_row(suspect, scan)]
     # One empty cell in the middle of a table is a missing value.
     has_totals = len(clear) > 1 or any(suspect.sign != "gap" or suspect.is_end for suspect in clear)
-    certain = set(found) if has_totals else set[_Suspect]()
+    certain = set(found) if has_totals or _are_subtotals_of_single_rows(found, scan) else set[_Suspect]()
     # Statistical tables have all rows for "both sexes" before those for each sex.
     by_label: dict[object, list[_Suspect]] = {}
     for suspect in suspects:
@@ -373,6 +373,18 @@ def _confirm_suspects(scan: _Scan) -> tuple[set[_Suspect], dict[_Suspect, _Group
     if any(suspect.is_end for suspect in certain):
         certain.update(suspect for suspect in suspects if suspect.is_end and suspect.sign in ("statistic", "formula"))
     return certain, found
+
+
+def _are_subtotals_of_single_rows(found: Collection[_Suspect], scan: _Scan) -> bool:
+    """Return whether each row has a subtotal that is named after it, as "Kiel Total" is after "Kiel"."""
+    if not found or not len(found) == len(scan.rows) == scan.total[0]:
+        return False
+    subtotals = sorted(found, key=lambda suspect: suspect.record.line)
+    return all(
+        suspect.is_labelled
+        and any(name in label for _, label in suspect.labels for cell in row.cells if (name := cell.strip()))
+        for suspect, (row, _) in zip(subtotals, scan.rows, strict=True)
+    )
 
 
 def _find_outline_totals(scan: _Scan) -> list[CsvRecord]:

@@ -5,14 +5,17 @@ from __future__ import annotations
 import posixpath
 import re
 import shutil
+import struct
 import zipfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import IO
 from xml.etree import ElementTree as ET
 
 from app_framework.database.files.errors import FileRefusedError
+from app_framework.database.parsing.binary_errors import BINARY_WORKBOOK, find_xls_errors, find_xlsb_errors
 from app_framework.database.parsing.cell_range import CellRange, column_letters, column_number
 
 UNPACKED_BYTES_MAX = 1 << 30
@@ -102,14 +105,26 @@ class SheetDetails:
     errors: dict[tuple[int, int], str] = field(default_factory=dict)  # results such as #REF!, by row and column
 
 
-def sheet_details(path: Path, sheet: str, cells: CellRange) -> SheetDetails:
-    """Return the details of a range of a sheet. Formats without XML have none."""
+def sheet_details(path: Path, sheet: str, position: int, cells: CellRange) -> SheetDetails:
+    """Return the details of a range of a sheet, whose position counts from 0. Formats without XML have only errors."""
     if not is_archive(path):
-        return SheetDetails()
+        with _refuse_damage():
+            return SheetDetails(errors=find_xls_errors(path, position))
     with zipfile.ZipFile(path) as archive:
+        if BINARY_WORKBOOK in archive.namelist():
+            with _refuse_damage():
+                return SheetDetails(errors=find_xlsb_errors(archive, position))
         if _DOCUMENT in archive.namelist():
             return _open_document_details(archive, sheet, cells)
         return _read_excel_details(archive, sheet, cells) if _WORKBOOK in archive.namelist() else SheetDetails()
+
+
+@contextmanager
+def _refuse_damage() -> Iterator[None]:
+    try:
+        yield
+    except (struct.error, LookupError, ValueError):
+        raise OSError("its records are damaged") from None
 
 
 def _open_document_details(archive: zipfile.ZipFile, sheet: str, cells: CellRange) -> SheetDetails:

@@ -30,7 +30,7 @@ from app_framework.database.model.rows import Row
 from app_framework.database.model.values import ValueRefusedError, shown, value_reader
 from app_framework.database.parsing.csv_layout import known_names
 from app_framework.database.parsing.error_cells import doubt_errors, list_known_words
-from app_framework.database.parsing.notation import FORMULA_ERRORS, missing_words
+from app_framework.database.parsing.notation import FAILED_LOOKUP, FORMULA_ERRORS, missing_words
 from app_framework.database.parsing.prepared_file import (
     FileReading,
     PreparedFile,
@@ -163,7 +163,7 @@ class FileTable:
                 place = f" of {file.source.name}" if len(self.files) > 1 else ""
                 errors.setdefault(name, []).extend((cell + place, error) for cell, error in cells)
         # In CSV, these are words, which `null-words` turns into missing values together with harmless ones.
-        words = FORMULA_ERRORS.difference(list_known_words(settings))
+        words = (FORMULA_ERRORS | {FAILED_LOOKUP}).difference(list_known_words(settings))
         columns = [column.name for column in self.columns if column.type != VARCHAR and words & column.nulls]
         suspects = [number for number, file in enumerate(self.files) if columns and _has_number_sign(file.text.path)]
         if suspects:

@@ -346,7 +346,9 @@ class _CubeBuilder:
 
             cube = self.cube
             reader = self.reader
-            calculations = CalculationBuilder(cube, outline, measures, self.aggregations, reader, self.database)
+            calculations = CalculationBuilder(
+                cube, outline, measures, self.aggregations, reader, self.rows, self.database
+            )
             FormulaBuilder(cube, measures, reader, calculations).build_all()
         self._check_names()
         for definition in new:

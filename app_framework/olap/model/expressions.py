@@ -162,10 +162,10 @@ class RowReader:
         """Return the value of an expression over a row, None if it has a problem."""
         value = self._values.get(text) or self._read_value(text, path)
         if value is not None:
-            self._check_doubts(value.expression, use, path)
+            self.check_doubts(value.expression, use, path)
         return value
 
-    def _check_doubts(self, read: Expression, use: ColumnUse, path: ConfigurationPath) -> None:
+    def check_doubts(self, read: Expression, use: ColumnUse, path: ConfigurationPath) -> None:
         """Refuse the doubtful columns that an expression reads or joins by."""
         columns = sorted((key for key in read.names if isinstance(key, tuple)), key=str)
         for join in self.tree.needed(own for own, _ in columns):
@@ -180,7 +180,7 @@ class RowReader:
         joins = frozenset(key[0] for key in read.names if isinstance(key, tuple)) if read else frozenset()
         bound = read and self._bind(read, joins, path)
         if read and not bound:
-            self._check_doubts(read, "arithmetic", path)  # a word may have made a column of numbers text
+            self.check_doubts(read, "arithmetic", path)  # a word may have made a column of numbers text
         if not read or not bound:
             return None
         self._values[text] = RowValue(read, *bound, joins)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import struct
 import zipfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -58,12 +59,15 @@ def write_sheets(name: str, sheets: Mapping[str, Rows]) -> None:
                         sheet.write(number, place, cell)
 
 
-def write_model(settings: Mapping[str, Any], measure: object = None, level: str = "shop") -> str:
+def write_model(
+    settings: Mapping[str, Any], measure: object = None, level: str = "shop", measures: object = None
+) -> str:
     """Return the configuration of a cube over all files."""
     written = next(Path("data").rglob("*.*")).suffix[1:]
-    source = {written: f"data/**/*.{written}"} | {name: value for name, value in settings.items() if name != "columns"}
+    source = {"xlsx" if written.startswith("xls") else written: f"data/**/*.{written}"}
+    source |= {name: value for name, value in settings.items() if name != "columns"}
     table = {"source": source, "columns": settings.get("columns", {})}
-    cube = {"dimensions": {"Main": [level]}, "measures": {"total": measure or {"sum": "amount"}}}
+    cube = {"dimensions": {"Main": [level]}, "measures": measures or {"total": measure or {"sum": "amount"}}}
     schema = {"base": "sales", "cubes": {"sales": cube}}
     return yaml.safe_dump({"database": {"tables": {"sales": table}}, "schemas": {"Firm": schema}})
 
@@ -102,6 +106,15 @@ def test_a_lacking_column_stops_only_what_reads_it(written: str) -> None:
     assert "column 'tax'" in ask({"where": "tax > 0"})
     assert "column 'tax'" in ask({"columns": {"tax": "int"}}, measure={"sum": "amount + tax"})
     assert (ask(level="tax") == 303) == (written in ("json", "parquet"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kind", "key"), [("filter", "where"), ("at", "members")])
+def test_a_measure_does_not_select_rows_by_a_column_that_a_file_lacks(kind: str, key: str) -> None:
+    write("a.parquet", [HEADER, ("North", 3)])
+    write("b.parquet", [("store", "amount"), ("North", 300)])
+    measures = {"all": {"sum": "amount"}, "total": {kind: "all", key: {"shop": "North"}}}
+    assert follow_advice("b.parquet, column 'shop': there is no such column", measures=measures) == [303, 3]
 
 
 @pytest.mark.slow
@@ -270,6 +283,96 @@ def test_error_cells_stop_the_measures_of_their_column(written: str) -> None:
     ) == [930]
     assert ask({"null-words": True}, measure={"count": "*"}) == 5
     assert ask({"null-words": ["#REF!", "#VALUE!"]}) == 930
+
+
+@pytest.mark.slow
+def test_a_failed_lookup_in_a_text_file_is_a_doubt() -> None:
+    write("a.csv", "shop,amount|a,120|b,#N/A|c,N/A|d,7")
+    assert follow_advice("it has errors instead of values: #N/A") == [127]
+    assert ask(measure={"count": "*"}) == 4
+
+
+@pytest.mark.slow
+def test_a_subtotal_of_one_row_is_not_counted_in_silence() -> None:
+    write("a.csv", "day,shop,amount|2024-01-02,Kiel,3.5|,Kiel Total,3.5|2024-01-03,Ulm,-1|,Ulm Total,-1")
+    assert ask() == 2.5
+    write("a.csv", "day,shop,amount|2024-01-02,Kiel,3.5|2024-01-03,Total Wine,3.5")
+    assert ask() == 7
+
+
+def write_xls(path: Path, sheets: Mapping[str, Sequence[bytes]], padding: int) -> None:
+    """Write the records of sheets to a compound file, which keeps a workbook below 4096 bytes in short sectors."""
+
+    def write_part(kind: int, records: Sequence[bytes]) -> bytes:
+        return struct.pack("<4H12x", 0x809, 16, 0x600, kind) + b"".join(records) + struct.pack("<HH", 0xA, 0)
+
+    def write_links(links: Sequence[int]) -> bytes:
+        return struct.pack(f"<{len(links)}i", *links).ljust(512, b"\xff")
+
+    parts = [write_part(0x10, records) for records in sheets.values()]
+    start = 24 + sum(12 + len(name) for name in sheets)
+    entries = [
+        struct.pack("<HHI2xBx", 0x85, 8 + len(name), start + sum(map(len, parts[:at])), len(name)) + name.encode()
+        for at, name in enumerate(sheets)
+    ]
+    stream = (write_part(5, entries) + b"".join(parts)).ljust(padding, b"\0")
+    count = len(stream) // 512
+    is_short = len(stream) < 4096
+    directory = b"".join(
+        struct.pack("<64sHBx3i36xiQ", name.encode("utf-16-le"), 2 * len(name) + 2, kind, -1, -1, child, first, size)
+        for name, kind, child, first, size in (
+            ("Root Entry", 5, 1, 3 if is_short else -2, len(stream) * is_short),
+            ("Workbook", 2, -1, 0 if is_short else 3, len(stream)),
+        )
+    )
+    fields = struct.pack("<16x5H10x8i", 0x3E, 3, 0xFFFE, 9, 6, 1, 1, 0, 4096, 2, 1, -2, 0)
+    header = (bytes.fromhex("d0cf11e0a1b11ae1") + fields + bytes(4)).ljust(512, b"\xff")
+    links = write_links([-3, -2, -2, *range(4, 3 + count), -2])
+    short_links = write_links([*range(1, 8 * count), -2])
+    path.write_bytes(header + links + directory.ljust(512, b"\0") + short_links + stream)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [1024, 4608])
+def test_errors_in_the_oldest_format_of_excel_are_doubts(size: int) -> None:
+    def write_cell(kind: int, row: int, column: int, value: bytes) -> bytes:
+        return struct.pack("<5H", kind, 6 + len(value), row, column, 0) + value
+
+    texts = {(0, 0): "shop", (0, 1): "amount", (1, 0): "a", (2, 0): "b", (3, 0): "c"}
+    table = [write_cell(0x204, *at, struct.pack("<Hx", len(text)) + text.encode()) for at, text in texts.items()]
+    table.append(write_cell(0x203, 1, 1, struct.pack("<d", 5)))
+    formula = b"\2\0\7\0\0\0\xff\xff" + bytes(6) + b"\2\0\x1c\7"
+    errors = [write_cell(0x205, 2, 1, b"\x17\1"), write_cell(6, 3, 1, formula)]
+    Path("data").mkdir()
+    write_xls(Path("data/a.xls"), {"Good": table, "Bad": [*table, *errors]}, size)
+    assert ask({"sheet": "Good"}) == 5
+    assert follow_advice("#REF! in B3, #DIV/0! in B4", {"sheet": "Bad"}) == [5]
+
+
+@pytest.mark.slow
+def test_errors_in_a_binary_workbook_are_doubts() -> None:
+    def write_record(kind: int, body: bytes = b"") -> bytes:
+        return bytes([kind] if kind < 128 else [kind % 128 + 128, kind // 128]) + bytes([len(body)]) + body
+
+    def write_text(text: str) -> bytes:
+        return struct.pack("<I", len(text)) + text.encode("utf-16-le")
+
+    cells = [(6, write_text("amount")), (5, struct.pack("<d", 5)), (3, b"\x17")]
+    rows = (
+        write_record(0, struct.pack("<I13x", row))
+        + write_record(6, bytes(8) + write_text(shop))
+        + write_record(kind, struct.pack("<I4x", 1) + value)
+        for row, (shop, (kind, value)) in enumerate(zip(("shop", "a", "b"), cells, strict=True))
+    )
+    sheet = write_record(148, struct.pack("<4I", 0, 2, 0, 1)) + write_record(145) + b"".join(rows) + write_record(146)
+    entry = write_record(156, struct.pack("<II", 0, 1) + write_text("rId1") + write_text("Sales"))
+    Path("data").mkdir()
+    with zipfile.ZipFile("data/a.xlsb", "w") as archive:
+        archive.writestr("xl/workbook.bin", entry + write_record(144) + write_record(132))
+        relation = '<Relationships><Relationship Id="rId1" Target="worksheets/sheet1.bin"/></Relationships>'
+        archive.writestr("xl/_rels/workbook.bin.rels", relation)
+        archive.writestr("xl/worksheets/sheet1.bin", sheet)
+    assert follow_advice("#REF! in B3") == [5]
 
 
 @pytest.mark.slow

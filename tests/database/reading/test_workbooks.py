@@ -189,7 +189,7 @@ def test_a_formula_without_a_value_is_found_as_other_programs_write_it(tmp_path:
     }.items():
         path = tmp_path / "b.xlsx"
         changed(tmp_path / "a.xlsx", path, b'<c r="B2"><f>1+2</f><v>0</v></c>', content)
-        assert workbook_archive.sheet_details(path, "Data", CellRange()).without_result == cell
+        assert workbook_archive.sheet_details(path, "Data", 0, CellRange()).without_result == cell
 
 
 def changed(path: Path, target: Path, old: bytes, new: bytes) -> None:
