@@ -73,7 +73,7 @@ def test_a_stored_table_gets_the_file_column_and_a_month_in_another_notation() -
     assert load("id", path="db", reload="if-changed") == [1]
     assert load("file", path="db", reload="if-changed", file_column="file") == ["a.csv"]
     write(b="id;day;amount|2;28/02/2024;2,5")
-    found = load("concat_ws(' ', day, amount, file)", path="db", reload="if-changed", file_column="file")
+    found = load("concat_ws(' ', day, amount::DOUBLE, file)", path="db", reload="if-changed", file_column="file")
     assert found == ["2024-01-28 1.5 a.csv", "2024-02-28 2.5 b.csv"]
 
 
@@ -99,7 +99,7 @@ def test_each_file_is_read_in_its_own_notation(seed: int, caplog: pytest.LogCapt
             expected.append(f"{day} {amount}")
         write(**{f"m{month}": "|".join(lines)})
     columns = {"day": "date", "amount": "double"} if seed % 2 else {}
-    assert load("concat_ws(' ', day, amount)", columns, convert_texts=seed % 4 > 1) == expected
+    assert load("concat_ws(' ', day, amount::DOUBLE)", columns, convert_texts=seed % 4 > 1) == expected
     assert "column" not in caplog.text
 
 
