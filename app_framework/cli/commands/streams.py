@@ -11,7 +11,7 @@ from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.lazy import CommandGroup
 from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
 
-HELP = """List and dismiss the messages of a stream that tables have rejected.
+HELP = """List and dismiss the messages that tables have rejected.
 
 Exit codes: 0 done, 1 refused, 3 unreachable.
 """
