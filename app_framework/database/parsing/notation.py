@@ -354,7 +354,9 @@ ISO_DATE = Notation("date", "", "[0-9]{4}-[0-9]{2}-[0-9]{2}", _build_cast("DATE"
 ISO_TIMESTAMP = Notation(
     "timestamp", "", _MOMENT, _build_cast("TIMESTAMP"), example="2024-12-31 23:59:59", day=ISO_DATE.day
 )
-ISO_ZONED = Notation("zoned", "", _MOMENT + _ZONE, _read_zoned, day="zoned")
+_DATETIMEOFFSET = f"{ISO_DATE.pattern} [0-9]{{2}}(?::[0-9]{{2}}){{2}}[.][0-9]{{7}} [+-][0-9]{{2}}:[0-9]{{2}}"
+"""The form of SQL Server. Its seventh digit is dropped, because no type with a time zone has one."""
+ISO_ZONED = Notation("zoned", "", f"(?:{_MOMENT}{_ZONE}|{_DATETIMEOFFSET})", _read_zoned, day="zoned")
 TIME = Notation("time", "", _TIME, _build_cast("TIME"))
 UUID = Notation("uuid", "", "[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}", _build_cast("UUID"))
 

@@ -43,6 +43,15 @@ def test_a_space_may_stand_before_an_offset(reader: FileReader, tmp_path: Path, 
     assert read(reader, path, kind) == ([datetime(2025, 5, 11, 13, 55, tzinfo=UTC)] * 2, [])
 
 
+@pytest.mark.parametrize("kind", ["", "timestamptz"])
+def test_a_datetimeoffset_of_sql_server_is_read_to_the_microsecond(
+    reader: FileReader, tmp_path: Path, kind: str
+) -> None:
+    path = write_column(tmp_path / "a.csv", "2024-05-01 09:55:16.1234567 +02:00|2024-05-01 23:59:59.9999999 +00:00")
+    times = [datetime(2024, 5, 1, 7, 55, 16, 123_456, UTC), datetime(2024, 5, 1, 23, 59, 59, 999_999, UTC)]
+    assert read(reader, path, kind) == (times, [])
+
+
 @pytest.mark.parametrize("kind", ["", "double"])
 @pytest.mark.parametrize(
     ("texts", "values"),
