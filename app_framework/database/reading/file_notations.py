@@ -7,6 +7,7 @@ A file has the notation that alone fits all of its values. If several fit, it ha
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -211,7 +212,28 @@ class FileNotations:
                 if is_doubtful:
                     doubtful[number] = notation
             files.setdefault(notation, []).append(number)
-        return ChosenNotations(files, self._describe_doubt(column, survey, doubtful, {*proven.values()}))
+        if doubtful:
+            return ChosenNotations(files, self._describe_doubt(column, survey, doubtful, {*proven.values()}))
+        return ChosenNotations(files, self._describe_disagreement(survey, proven))
+
+    def _describe_disagreement(self, survey: _Survey, proven: Mapping[int, str]) -> ColumnNote:
+        """Return the doubt about files of which some have the day before the month, and others behind it.
+
+        Dates with points or names of months are never read in another order, so they contradict no file.
+        """
+        orders = {
+            first: [number for number, convention in proven.items() if re.match(pattern, convention)]
+            for first, pattern in (("day", "%d[-/]%m"), ("month", "%m[-/]%d"))
+        }
+        if not all(orders.values()) or self.files[0].choice.settings.date_format:
+            return ColumnNote()
+        (first, fewer), (other, more) = sorted(orders.items(), key=lambda order: len(order[1]))
+        text = (
+            f"written with the {first} first, as in {survey[fewer[0]].example!r},"
+            f" but with the {other} first in {self._name_files(more)}"
+        )
+        advice = f"No `date-format` fits both, so save {self._name_files(fewer)} with dates like 2024-12-31"
+        return ColumnNote(text, advice, files=self._name_files(fewer), kind="notation")
 
     @staticmethod
     def _follow_others(
@@ -244,8 +266,6 @@ class FileNotations:
         self, column: MixedColumn, survey: _Survey, doubtful: Mapping[int, Notation], conventions: Collection[str]
     ) -> ColumnNote:
         """Return the doubt about the files that follow others, given the conventions that files have proved."""
-        if not doubtful:
-            return ColumnNote()
         number, notation = next(iter(doubtful.items()))
         reading = f"with the {notation.name}" if column.is_number else _describe(notation)
         text = f"read {reading}, but {survey[number].example!r} can be read in more than one way"

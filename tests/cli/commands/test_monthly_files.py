@@ -94,7 +94,7 @@ def deliver(event: str, months: list[pd.DataFrame], rng: random.Random) -> str:
         export(rows, name)
         return ""
     if event == "re-saved":
-        export(rows, name, sep=";", decimal=",", date_format=rng.choice(["%d/%m/%Y", "%d.%m.%y", "%Y-%m-%d"]))
+        export(rows, name, sep=";", decimal=",", date_format=rng.choice(["%d.%m.%Y", "%d.%m.%y", "%Y-%m-%d"]))
         return ""
     if event == "respelled":
         export(rows.rename(columns={"invoice_id": rng.choice(["Invoice ID", "InvoiceId", "invoice id"])}), name)

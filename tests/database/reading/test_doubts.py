@@ -171,7 +171,23 @@ def test_a_file_is_refused_if_the_others_disagree_about_its_dates() -> None:
     in_april = {"sum": "CASE WHEN month(day) = 4 THEN amount END"}
     assert re.search(r"c\.csv, column 'day': .* save the file with dates like 2024-12-31", ask(level="day"))
     write("c.csv", "shop,day,amount|x,2024-04-01,300")
+    assert "b.csv with dates like 2024-12-31" in ask(measure=in_april)
+    write("b.csv", "shop,day,amount|x,2024-03-28,20")
     assert ask(measure=in_april) == 300
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("day", "columns"), [("28/03/2024", {}), ("28/03/24", {"day": "date"}), ("28-03-2024", {})])
+def test_files_that_prove_opposite_orders_of_day_and_month_are_refused(day: str, columns: dict[str, str]) -> None:
+    write("a.csv", "shop,day,amount|x,01/28/2024,1")
+    write("b.csv", f"shop,day,amount|x,{day},20")
+    write("c.csv", "shop,day,amount|x,02/28/2024,300")
+    by_month = {"sum": "amount * month(day)"}
+    assert ask({"columns": columns}) == 321
+    refusal = ask({"columns": columns}, measure=by_month)
+    assert re.search(r"b\.csv, column 'day': it is written with the day first.* save \S*b\.csv with dates", refusal)
+    write("b.csv", "shop,day,amount|x,2024-03-28,20")
+    assert ask({"columns": columns}, measure=by_month) == 661
 
 
 @pytest.mark.slow

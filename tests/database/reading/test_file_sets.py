@@ -88,8 +88,10 @@ def test_only_files_have_a_file_column(source: dict[str, str]) -> None:
 def test_each_file_is_read_in_its_own_notation(seed: int, caplog: pytest.LogCaptureFixture) -> None:
     rng = random.Random(seed)
     expected: list[str] = []
+    beginnings = set()
     for month in range(1, 6):
         form = rng.choice(["%Y-%m-%d", "%m/%d/%Y", "%d/%m/%Y", "%d.%m.%Y", "%d.%m.%y", "%m/%d/%y", "%d-%b-%Y"])
+        beginnings.add(form[:5])
         signs = rng.choice([str.maketrans("", "", ","), str.maketrans(",.", ".,"), str.maketrans(",.", " ,")])
         separator = "," if signs[ord(",")] is None else ";"
         lines = [separator.join(["id", "day", "amount"])]
@@ -100,7 +102,8 @@ def test_each_file_is_read_in_its_own_notation(seed: int, caplog: pytest.LogCapt
         write(**{f"m{month}": "|".join(lines)})
     columns = {"day": "date", "amount": "double"} if seed % 2 else {}
     assert load("concat_ws(' ', day, amount::DOUBLE)", columns, convert_texts=seed % 4 > 1) == expected
-    assert "column" not in caplog.text
+    disagree = beginnings >= {"%d/%m", "%m/%d"}
+    assert caplog.text.count("column") == caplog.text.count("'day': it is written with the") == disagree
 
 
 @pytest.mark.parametrize(
