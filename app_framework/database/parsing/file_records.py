@@ -6,7 +6,7 @@ import csv
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from io import StringIO
+from io import SEEK_CUR, StringIO
 from itertools import islice
 from pathlib import Path
 
@@ -67,12 +67,29 @@ class FileRecords:
             return self._layout.end
         return max((record.line for record in self.all()), default=0) + 1
 
-    def read_body(self) -> str:
-        """Return the text below the header, with a line end before it."""
+    def read_body(self) -> Iterator[str]:
+        """Yield the text below the header in pieces of whole lines, each with line ends around it."""
         with self._path.open(encoding=self._form.encoding, errors="replace", newline="") as text:
             for _ in islice(text, self.above[-1].line if self.above else 0):
                 pass
-            return f"\n{text.read()}\n"
+            while piece := text.read(PIECE_BYTES):
+                yield f"\n{piece}{text.readline(VALUE_CHARS_MAX)}\n"
+
+    def parse_lines(self, lines: Iterable[str]) -> Iterator[CsvRecord]:
+        """Yield the rows in single lines of the file. Their numbers are wrong."""
+        rows = (record for line in lines for record in _read_records([line], self._layout, 1))
+        return filled_rows(rows, len(self._layout.names))
+
+    def contains(self, *texts: str) -> bool:
+        """Return whether one of some short texts is in the file."""
+        wanted = [*map(self._encode, texts)]
+        with self._path.open("rb") as opened:
+            while piece := opened.read(PIECE_BYTES):
+                if any(text in piece for text in wanted):
+                    return True
+                if len(piece) == PIECE_BYTES:  # a text may lie across the end of the piece
+                    opened.seek(-max(map(len, wanted)), SEEK_CUR)
+        return False
 
     def may_repeat_header(self) -> bool:
         """Return whether the line of the header is in the file twice."""
@@ -91,8 +108,7 @@ class FileRecords:
 
     def _count(self, text: str) -> int:
         """Return how often a text is in the file. This is much faster than reading its rows."""
-        encoding = "utf-8" if self._form.encoding == "utf-8-sig" else self._form.encoding
-        wanted = text.encode(encoding, "replace")[_BYTE_ORDER_MARK_SIZES.get(encoding, 0) :]
+        wanted = self._encode(text)
         rest = b""
         count = 0
         with self._path.open("rb") as opened:
@@ -100,6 +116,10 @@ class FileRecords:
                 count += (rest + piece).count(wanted)
                 rest = piece[len(piece) + 1 - len(wanted) :]
         return count
+
+    def _encode(self, text: str) -> bytes:
+        encoding = "utf-8" if self._form.encoding == "utf-8-sig" else self._form.encoding
+        return text.encode(encoding, "replace")[_BYTE_ORDER_MARK_SIZES.get(encoding, 0) :]
 
     def _records(self) -> Iterator[CsvRecord]:
         with self._path.open(encoding=self._form.encoding, errors="replace", newline="") as text:

@@ -19,7 +19,7 @@ from app_framework.database.parsing.csv_layout import CsvLayout, width
 from app_framework.database.parsing.file_records import FileRecords, filled_rows
 from app_framework.database.parsing.notation import kind_of
 from app_framework.database.parsing.table_edges import TAIL_ROWS, TableEdges, cells_beside, table_above
-from app_framework.database.parsing.total_labels import TOTAL_CELL, label_of
+from app_framework.database.parsing.total_labels import TOTAL_AMONG_WORDS, TOTAL_CELL, label_of
 from app_framework.database.parsing.total_rows import HAS_SUM, CsvRecord, FoundTotals, TotalFinder
 
 if TYPE_CHECKING:
@@ -28,6 +28,10 @@ if TYPE_CHECKING:
 
 SEARCHED_BYTES_MAX = 16 << 20
 """The largest file that is read to its end in Python because of a weak sign, such as a blank line."""
+LARGE_FILE_LABELS = ("otal", "OTAL")
+"""The texts that are searched in larger files. Each takes about 2 % of the time of a load, and all labels 30 %."""
+LABELLED_LINES_MAX = 2_000
+"""The most lines with a label that are examined in each megabyte. In more lines, it is a name."""
 LAST_ROWS_MAX = 10_000
 """The most rows that `skip-last-rows` leaves out."""
 SHOWN_CHARS_MAX = 100
@@ -239,8 +243,8 @@ class _Check:
         formulas = sheet.formulas if sheet is not None else frozenset()
         totals = finder.find(sample, formulas if records.is_whole else ())
         if not records.is_whole:
-            has_label = records.size <= SEARCHED_BYTES_MAX and (finder.has_label() or self._has_total_cell())
-            if totals.certain or formulas or has_label or finder.has_large_end():
+            has_label = records.size <= SEARCHED_BYTES_MAX and finder.has_label()
+            if totals.certain or formulas or has_label or finder.has_large_end() or self._may_have_total(finder):
                 totals = finder.find(self._rows(records.all(), footer), formulas)
             else:
                 totals = FoundTotals()
@@ -251,11 +255,27 @@ class _Check:
         doubtful = [doubt for doubt in totals.doubtful if doubt[0].line not in certain]
         return FoundTotals(sorted(certain.values()), doubtful, totals.labelled)
 
-    def _has_total_cell(self) -> bool:
-        """Return whether any cell says only "total". The engine finds it much faster than Python reads the rows."""
-        if self._cursor is None:
+    def _may_have_total(self, finder: TotalFinder) -> bool:
+        """Return whether a label is worth reading all rows. The engine finds it much faster than Python reads them."""
+        records = self._records
+        is_large = records.size > SEARCHED_BYTES_MAX
+        if self._cursor is None or (is_large and not records.contains(*LARGE_FILE_LABELS)):
             return False
-        return bool(self._cursor.rows("SELECT regexp_matches(?, ?)", [self._records.read_body(), TOTAL_CELL])[0][0])
+        for piece in records.read_body():
+            if is_large and not any(label in piece for label in LARGE_FILE_LABELS):
+                continue
+            if not self._cursor.rows("SELECT regexp_matches(?, ?)", [piece, TOTAL_AMONG_WORDS])[0][0]:
+                continue
+            if not is_large and self._cursor.rows("SELECT regexp_matches(?, ?)", [piece, TOTAL_CELL])[0][0]:
+                return True
+            found = self._cursor.rows(
+                "SELECT line FROM unnest(string_split(replace(?, chr(13), chr(10)), chr(10))) AS lines(line)"
+                " WHERE regexp_matches(line, ?) LIMIT ?",
+                [piece, TOTAL_AMONG_WORDS, LABELLED_LINES_MAX],
+            )
+            if finder.has_large_total(records.parse_lines(str(line) for (line,) in found)):
+                return True
+        return False
 
     def _split(self, totals: Sequence[CsvRecord], footer: int) -> tuple[Sequence[CsvRecord], Sequence[CsvRecord]]:
         """Return the totals between the rows of the table, and those that have only notes below them."""

@@ -156,6 +156,21 @@ class TotalFinder:
                     return True
         return False
 
+    def has_large_total(self, rows: Iterable[CsvRecord]) -> bool:
+        """Return whether one of some other rows is called a total, and is far larger than those of the sample."""
+        limits: list[float] = []
+        for cells in (record.cells for record in rows):
+            if not any(self._label(cells[place]) and has_total_word(cells[place]) for place in self._texts):
+                continue
+            limits = limits or [
+                2 * max((abs(_number(record.cells[place], decimal) or 0) for record in self._sample), default=0)
+                for place, decimal in self._numbers
+            ]
+            sizes = (abs(_number(cells[place], decimal) or 0) for place, decimal in self._numbers)
+            if any(size > limit for size, limit in zip(sizes, limits, strict=True)):
+                return True
+        return False
+
     def find(self, rows: Iterable[CsvRecord], formulas: Collection[int] = ()) -> FoundTotals:
         """Return the totals among rows.
 

@@ -16,6 +16,7 @@ import xlsxwriter
 import yaml
 
 from app_framework.database import Database, ModelError
+from app_framework.database.parsing import file_records, table_check
 from app_framework.olap.modeler import build_cubes
 from app_framework.testing import CubeTester
 from app_framework.testing.cubes.yaml_models import read_yaml
@@ -261,6 +262,25 @@ def test_a_rounded_total_is_left_out_wherever_it_stands(seed: int) -> None:
     lines.insert(end if seed else 0, f"Total,{sum(exact[:end]):.{places}f}")
     write("a.csv", "|".join(["shop,amount", *lines]))
     assert ask() == pytest.approx(sum(round(amount, places) for amount in exact))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("label", "is_large"), [("North Total", False), ("Nord Ergebnis", False), ('"TOTAL, North"', True)]
+)
+def test_a_lone_subtotal_is_found_in_the_middle_of_a_long_file(
+    label: str, is_large: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if is_large:
+        monkeypatch.setattr(table_check, "SEARCHED_BYTES_MAX", 100_000)
+        monkeypatch.setattr(file_records, "PIECE_BYTES", 10_000)
+    amounts = [number % 89 + 10 for number in range(9_000)]
+    rows = "|".join(f"shop {number},{amount}" for number, amount in enumerate(amounts))
+    half = sum(amounts)
+    write("a.csv", f"shop,amount|{rows}|{label},{half}|{rows}|Ulm,1")
+    assert follow_advice("line 9,002") == [2 * half + 1, 3 * half + 1]
+    write("a.csv", f"shop,amount|{rows}|Total Wine,50|{rows}")
+    assert ask() == 2 * half + 50
 
 
 @pytest.mark.slow
