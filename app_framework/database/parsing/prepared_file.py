@@ -54,7 +54,7 @@ class PreparedFile:
     # The kinds of values of each column, if the format has types.
     kinds: Mapping[str, frozenset[str]] = field(default_factory=dict)
     types: Mapping[str, str] = field(default_factory=dict)  # the types that all values of a column are known to have
-    doubts: Sequence[FileDoubt] = ()  # about its rows
+    doubts: Sequence[FileDoubt] = ()  # about its rows, and the units of a sheet's durations
     warnings: Sequence[LoadWarning] = ()
     has_totals: bool = False  # whether totals are left out
     # By column, the name and the text of each cell of a sheet that has an error such as #REF!.
@@ -146,9 +146,12 @@ def prepare(
         sheet.check(layout, source.name)
         kinds = {name: sheet.kinds(place, layout.first_row) for place, name in enumerate(names[: len(sheet.last)])}
         errors: dict[str, list[tuple[str, str]]] = {}
-        if sheet.errors:
-            for place, cell, error in sheet.list_errors(layout, FileRecords(source.path, form, layout).find_end()):
+        if sheet.errors or sheet.durations:
+            end = FileRecords(source.path, form, layout).find_end()
+            for place, cell, error in sheet.list_errors(layout, end):
                 errors.setdefault(names[place], []).append((cell, error))
+            doubts = [*prepared.doubts, *sheet.doubt_durations(layout, end, names, source.name)]
+            prepared = replace(prepared, doubts=doubts)
         return replace(rewritten(prepared, folder, reading.bad), form=None, kinds=kinds, errors=errors)
     if form.encoding.startswith(UTF_8) and form.line_end and layout.is_plain:
         return prepared

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from xml.etree.ElementTree import ParseError
 
-from app_framework.database.files.errors import FileRefusedError, setting
+from app_framework.database.files.errors import FileRefusedError, join_names, setting
 from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
 from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
 from app_framework.database.parsing.cell_range import CellRange, column_letters
@@ -33,8 +33,11 @@ if TYPE_CHECKING:
 SHEETS_SHOWN = 10
 _LINE_END = re.compile(r"\r\n?|\n")
 _DECIMAL_COMMA = re.compile(r"[^,]*[0-9],[0-9]{1,2}[^0-9,.]*")
+_DETAILS = frozenset({"time of day", "comma", "clock", "duration", "plain number"})
+"""The kinds of values that only the conversion needs."""
 
 Cell = Any
+_Fact = TypeVar("_Fact")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +53,8 @@ class Sheet:
     totals: frozenset[int]  # the lines that the workbook declares as total rows
     left: int  # the column of the sheet, from 0, that is the first one of the file
     errors: Mapping[tuple[int, int], str]  # results such as #REF!, which are empty in the file, by its line and column
+    # In columns with both durations and other numbers, whether each is a duration, by its line and column.
+    durations: Mapping[tuple[int, int], bool]
 
     def row_at(self, line: int) -> int:
         """Return the row of the sheet, from 0, that begins on a line of the file."""
@@ -58,15 +63,33 @@ class Sheet:
     def kinds(self, column: int, first_row: int) -> frozenset[str]:
         """Return the kinds of values in a column, beginning with a row."""
         found = frozenset(kind for kind, row in self.last[column].items() if row >= first_row)
-        return found - {"time of day", "comma", "fraction" if "comma" in self.last[column] else ""}
+        if "clock" in found:
+            found |= {"number" if "duration" in self.last[column] else "text"}
+        return found - _DETAILS - {"fraction" if "comma" in self.last[column] else ""}
 
     def list_errors(self, layout: CsvLayout, end: int) -> Iterator[tuple[int, str, str]]:
         """Yield the column, the name and the error of each cell of the table that has one, above the line `end`."""
-        for (line, column), error in sorted(self.errors.items()):
+        return self._list_cells(self.errors, layout, end)
+
+    def doubt_durations(self, layout: CsvLayout, end: int, names: Sequence[str], file: str) -> Iterator[FileDoubt]:
+        """Yield a doubt for each column of the table with numbers among its durations, above the line `end`."""
+        cells: dict[tuple[int, bool], list[str]] = {}
+        for column, cell, is_duration in self._list_cells(self.durations, layout, end):
+            cells.setdefault((column, is_duration), []).append(cell)
+        for (column, is_duration), plain in cells.items():
+            if not is_duration and (column, True) in cells:
+                reason = f"it has durations, and numbers that may be hours, days or seconds: {join_names(plain)}"
+                advice = "Enter them as durations, such as 8:00 for eight hours"
+                yield FileDoubt("notation", reason, advice=advice, file=file, column=names[column], stops="measure")
+
+    def _list_cells(
+        self, cells: Mapping[tuple[int, int], _Fact], layout: CsvLayout, end: int
+    ) -> Iterator[tuple[int, str, _Fact]]:
+        for (line, column), fact in sorted(cells.items()):
             row = self.row_at(line)
             is_row = row - self.top >= layout.first_row and line not in layout.left_out and not 0 < end <= line
             if is_row and column < len(layout.names):
-                yield column, f"{column_letters(self.left + column)}{row + 1}", error
+                yield column, f"{column_letters(self.left + column)}{row + 1}", fact
 
     def check(self, layout: CsvLayout, file: str) -> None:
         """Refuse a table with merged cells of several columns."""
@@ -124,7 +147,7 @@ def write_sheet(
             if any(_kind(cell) for column in wide.get(number, ()) for cell in row[column : column + 1]):
                 merged[number] = filled
             _add_kinds(last, row, number, decimal)
-        lines = _write(target, _rows(found, merges, columns, rows, file), last)
+        lines, durations = _write(target, _rows(found, merges, columns, rows, file), last)
 
     def lines_of(numbers: Iterable[int]) -> frozenset[int]:
         return frozenset(lines[number - rows.start] for number in numbers if 0 <= number - rows.start < len(lines))
@@ -136,16 +159,21 @@ def write_sheet(
         for line in lines_of([row])
         if column in columns
     }
-    return Sheet(
-        last, below, rows.start, lines, lines_of(details.sums), lines_of(details.totals), columns.start, errors
-    )
+    sums = lines_of(details.sums)
+    return Sheet(last, below, rows.start, lines, sums, lines_of(details.totals), columns.start, errors, durations)
 
 
 def _add_kinds(last: Sequence[dict[str, int]], row: Sequence[Cell], number: int, decimal: str | None) -> None:
     """Record the kinds of the cells in a row."""
     for kinds, cell in zip(last, row, strict=False):
-        if kind := _kind(cell):
+        if type(cell) is time:
+            if "clock" not in kinds and kinds.get("text", -1) > kinds.get("duration", number):
+                del kinds["duration"]  # it stands above the header, so it says nothing about these times
+            kinds["clock"] = number
+        elif kind := _kind(cell):
             kinds[kind] = number
+            if kind == "number" and (cell or type(cell) is timedelta):  # zero is the same in every unit
+                kinds["duration" if type(cell) is timedelta else "plain number"] = number
             if type(cell) is datetime:
                 kinds["time of day"] = number
             elif type(cell) is float and not cell.is_integer():
@@ -156,8 +184,12 @@ def _add_kinds(last: Sequence[dict[str, int]], row: Sequence[Cell], number: int,
                     kinds["comma"] = number
 
 
-def _write(target: Path, rows: Iterable[Sequence[Cell]], last: Sequence[Mapping[str, int]]) -> Sequence[int]:
-    """Write rows, and return the line on which each begins."""
+def _write(
+    target: Path, rows: Iterable[Sequence[Cell]], last: Sequence[Mapping[str, int]]
+) -> tuple[Sequence[int], dict[tuple[int, int], bool]]:
+    """Write rows. Return the line on which each begins, and the `durations` of the sheet."""
+    with_durations = [place for place, kinds in enumerate(last) if "duration" in kinds]
+    durations = {}
     timed = ["time of day" in kinds for kinds in last]
     with_comma = [place for place, kinds in enumerate(last) if "comma" in kinds]
     lines = array("q")
@@ -166,13 +198,20 @@ def _write(target: Path, rows: Iterable[Sequence[Cell]], last: Sequence[Mapping[
         writer = csv.writer(written, lineterminator="\n")
         for row in rows:
             texts = [_text(cell, timed=with_time) for cell, with_time in zip(row, timed, strict=False)]
+            for place in with_durations:
+                cell = row[place] if place < len(row) else None
+                if type(cell) is time:  # the format h:mm, which a spreadsheet program gives to a typed 8:30
+                    cell = datetime.combine(date.min, cell) - datetime.min  # noqa: DTZ901
+                    texts[place] = _text(cell, timed=False)
+                if "plain number" in last[place] and cell != 0 and _kind(cell) == "number":
+                    durations[line, place] = type(cell) is timedelta
             for place in with_comma:
                 if place < len(row) and type(row[place]) is float:
                     texts[place] = texts[place].replace(".", ",")
             writer.writerow(texts)
             lines.append(line)
             line += 1 + len(_LINE_END.findall(",".join(texts)))
-    return lines
+    return lines, durations
 
 
 def _without(cell: str, sheet: CalamineSheet, area: CellRange) -> str:

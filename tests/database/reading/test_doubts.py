@@ -336,6 +336,37 @@ def test_a_subtotal_of_one_row_is_not_counted_in_silence() -> None:
     assert ask() == 7
 
 
+def write_hours(cells: Sequence[tuple[float, str]], title: Sequence[tuple[float, str]] = ()) -> None:
+    """Write a column of numbers, each with its format."""
+    Path("data").mkdir(exist_ok=True)
+    with xlsxwriter.Workbook("data/a.xlsx") as book:
+        sheet = book.add_worksheet()
+        sheet.write_column(2, 0, ["shop", *"abcdef"[: len(cells)]])
+        sheet.write(2, 1, "amount")
+        for row, (number, form) in (*enumerate(title), *enumerate(cells, 3)):
+            sheet.write(row, 1, number, book.add_format({"num_format": form}))
+
+
+@pytest.mark.slow
+def test_times_among_durations_are_durations_and_plain_numbers_are_a_doubt() -> None:
+    hours = [(0.25, "h:mm"), (1.5, "[h]:mm"), (0, "0"), (0.125, "h:mm")]
+    write_hours(hours)
+    assert ask() == 45 * 3600
+    write_hours([*hours, (8, "0")])
+    assert re.search("column 'amount': it has durations, and numbers .*: B8. Enter them as durations", ask())
+    assert ask(measure={"count": "*"}) == 5
+    write_hours([*hours, (8 / 24, "h:mm")])
+    assert ask() == 53 * 3600
+
+
+@pytest.mark.slow
+def test_a_duration_above_the_table_changes_no_column() -> None:
+    write_hours([(8, "0"), (3, "0")], title=[(1.5, "[h]:mm")])
+    assert ask({"skip-rows": 2}) == 11
+    write_hours([(0.25, "h:mm"), (0.5, "h:mm")], title=[(1.5, "[h]:mm")])
+    assert ask({"skip-rows": 2}, measure={"sum": "hour(amount)"}) == 18
+
+
 def write_xls(path: Path, sheets: Mapping[str, Sequence[bytes]], padding: int) -> None:
     """Write the records of sheets to a compound file, which keeps a workbook below 4096 bytes in short sectors."""
 
