@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 SHEETS_SHOWN = 10
 _LINE_END = re.compile(r"\r\n?|\n")
 _DECIMAL_COMMA = re.compile(r"[^,]*[0-9],[0-9]{1,2}[^0-9,.]*")
+_AMOUNT = re.compile(r"-?[0-9]{1,13}(?:[.][0-9]{1,4})?")
 _DETAILS = frozenset({"time of day", "comma", "clock", "duration", "plain number"})
 """The kinds of values that only the conversion needs."""
 
@@ -395,13 +396,23 @@ def _kind(cell: Cell) -> str:
     return "" if cell in NULL_WORDS | ERROR_WORDS else "text"
 
 
+def _write_fraction(number: float) -> str:
+    """Return a number with all its digits, unless it is an amount in the 15 digits that a spreadsheet program shows.
+
+    >>> _write_fraction(1.1 + 2.2), _write_fraction(1 / 3)
+    ('3.3', '0.3333333333333333')
+    """
+    text = repr(number)
+    return shown if len(text) > 16 and _AMOUNT.fullmatch(shown := f"{number:.15g}") else text
+
+
 def _text(cell: Cell, *, timed: bool) -> str:
     if cell is None:
         return ""
     if isinstance(cell, bool):
         return str(cell).lower()
     if isinstance(cell, float):
-        return str(int(cell)) if cell.is_integer() else repr(cell)
+        return str(int(cell)) if cell.is_integer() else _write_fraction(cell)
     if isinstance(cell, datetime):
         return cell.isoformat(" ")
     if isinstance(cell, date):

@@ -336,6 +336,14 @@ def test_a_subtotal_of_one_row_is_not_counted_in_silence() -> None:
     assert ask() == 7
 
 
+@pytest.mark.slow
+def test_the_noise_of_a_formula_leaves_amounts_exact() -> None:
+    write("a.xlsx", [HEADER, ("a", 1.1), ("b", 2.200000000000001), ("c", -3.3)])
+    assert ask() == 0
+    write("a.xlsx", [HEADER, ("a", 1 / 3)])
+    assert ask() == 1 / 3
+
+
 def write_hours(cells: Sequence[tuple[float, str]], title: Sequence[tuple[float, str]] = ()) -> None:
     """Write a column of numbers, each with its format."""
     Path("data").mkdir(exist_ok=True)
