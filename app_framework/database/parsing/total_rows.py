@@ -485,7 +485,9 @@ def _find_sums_below_rows(
         at, sums = found
         has_amount = any(suspect.values[1 : 1 + len(sums) // 2])
         is_whole = at == 0 and suspect.is_end and suspect.sign == "total"
-        yield suspect, _Group(sums, has_amount and (sums[0] > 1 or is_whole or len(starts) - at > 2))
+        # Zeros are sums of each other by chance, so only the total of a whole table may be one, as in a ledger.
+        is_balance = at == 0 and sums[0] > 1 and suspect.sign == "total" and (suspect.is_end or not suspect.before[0])
+        yield suspect, _Group(sums, is_balance or (has_amount and (sums[0] > 1 or is_whole or len(starts) - at > 2)))
         starts[at + 1 :] = [(both, before)]
 
 
@@ -509,7 +511,8 @@ def _adds_up(suspect: _Suspect, sums: Sums) -> bool:
         return False
     filled = [at for at in range(1, 1 + count) if values[at]]
     if not filled:
-        return not any(abs(sums[at]) > 1e-9 for at in range(1, 1 + count) if values[at + count])
+        noise = 5e-5 if suspect.sign == "total" else 1e-9  # of adding large amounts as doubles
+        return not any(abs(sums[at]) > noise for at in range(1, 1 + count) if values[at + count])
     # Each number may have been rounded.
     tolerance = 5e-3 if suspect.sign == "total" else 1e-3
     equal = [at for at in filled if isclose(values[at], sums[at], rel_tol=tolerance)]

@@ -284,6 +284,16 @@ def test_a_lone_subtotal_is_found_in_the_middle_of_a_long_file(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("rows", ["a,10.50|b,-4.25|c,-6.25", "a,912345678.91|b,0.07|c,-912345678.98"])
+def test_a_total_of_zero_is_left_out_if_the_rows_cancel(rows: str) -> None:
+    for lines in (f"{rows}|Total,0.00", f"Total,0.00|{rows}"):
+        write("a.csv", f"shop,amount|{lines}")
+        assert ask(measure={"count": "*"}) == 3
+    write("a.csv", f"shop,amount|{rows}|d,5.00|Total,0.00")
+    assert "do not add up" in ask()
+
+
+@pytest.mark.slow
 def test_the_advice_for_one_file_leaves_the_rows_of_others_alone() -> None:
     write("a.csv", f"{REPORT}|Kiel,39")
     write("b.csv", "shop,amount|Kiel,100|Ulm,250")
