@@ -24,6 +24,7 @@ from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.renamed_columns import list_renames
 from app_framework.database.model.schema import Table
+from app_framework.database.reading.labelled_sums import SEARCHED_BYTES_MAX, doubt_labelled_sum
 from app_framework.database.versions.receipt import Receipt, Receipts
 
 if TYPE_CHECKING:
@@ -90,6 +91,20 @@ class SourceDoubts:
                 choice = DoubtChoice("count all", {"allow-duplicate-files": True})
                 files = join_names(file.name for file in group)
                 raise FileDoubt("same-rows", reason, (choice,), "Remove all but one", file=files).to_error()
+
+    def check_totals(self, table: Table, files: Sequence[SourceFile], cursor: Cursor, rows: str) -> None:
+        """Refuse small JSON and Parquet files with a total among their `rows`. A listener looks for totals itself.
+
+        Raises:
+            FileRefusedError: a row is labelled as a total, and has the sum of the others.
+        """
+        source = table.source
+        if source is None or table._load_listener or source.format not in ("json", "parquet") or not files:
+            return
+        if sum(file.path.stat().st_size for file in files) <= SEARCHED_BYTES_MAX:
+            names = join_names(file.name for file in files)
+            if doubt := doubt_labelled_sum(cursor, rows, source.where or "", names):
+                raise doubt.to_error()
 
     def record(self, table: Table, doubts: Sequence[FileDoubt], warnings: Sequence[LoadWarning]) -> None:
         """Retain the doubts about the columns of a loaded table, and log those of which no warning speaks."""

@@ -21,6 +21,8 @@ _LABEL = f"(?:(?:grand|sub|genel|общий) )?(?:{_WORDS}|{_SIGNS})(?: g[eé]n[
 _TOTAL = re.compile(rf"\W*{_LABEL}\W*")
 TOTAL_CELL = rf"""(?i)[\r\n\t,;|"'][ *=-]*{_LABEL}[ *:.]*[\r\n\t,;|"']"""
 """The engine's pattern for a cell of CSV that says only "total"."""
+TOTAL_TEXT = f"(?i)[ *=-]*{_LABEL}[ *:.]*"
+"""The engine's pattern for a whole value that says only "total"."""
 TOTAL_AMONG_WORDS = rf"""(?i)(?:^|[\s,;|"'*=(-])(?:{_WORDS})(?:$|[\s,;|"'*:.)])|{_SIGNS}"""
 """The engine's pattern for a line of CSV with a label such as "North Total"."""
 _TOTAL_WORD = re.compile(rf"\b(?:{_WORDS})\b|{_SIGNS}")

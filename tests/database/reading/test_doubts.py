@@ -294,6 +294,17 @@ def test_a_total_of_zero_is_left_out_if_the_rows_cancel(rows: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("written", ["json", "parquet"])
+def test_a_labelled_sum_in_json_or_parquet_is_refused(written: str) -> None:
+    rows = [HEADER, ("Kiel", 10.5), (None, 20), ("Hof", 0), ("Ulm", 2)]
+    write(f"a.{written}", [*rows, ("Total", 32.5)])
+    assert follow_advice("the row with `Total` in column 'shop' has the sum") == [32.5]
+    assert follow_advice("has the sum", {"where": "amount > 0"}, measure={"count": "*"}) == [3]
+    write(f"a.{written}", [*rows, ("Total", 7)])
+    assert ask() == 39.5
+
+
+@pytest.mark.slow
 def test_the_advice_for_one_file_leaves_the_rows_of_others_alone() -> None:
     write("a.csv", f"{REPORT}|Kiel,39")
     write("b.csv", "shop,amount|Kiel,100|Ulm,250")
