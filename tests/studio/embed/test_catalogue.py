@@ -3,6 +3,7 @@
 import json
 import re
 
+from app_framework.olap.model.calendar import PARTS
 from app_framework.studio.pages import STATIC
 from tests.architecture.source_tree import ROOT
 
@@ -23,6 +24,10 @@ def test_every_hint_of_a_query_has_an_entry_that_uses_only_its_parameters():
     assert len(hints) == len(re.findall(r"yield (?!step)", source))
     for code, parameters in hints:
         assert all(f'"{name}":' in parameters for name in re.findall(r"\{(\w+)\}", ENGLISH[code]))
+
+
+def test_every_caption_of_a_part_of_a_date_has_an_entry():
+    assert {part.caption for part in PARTS.values()} - ENGLISH.keys() == set()
 
 
 def test_german_has_the_same_entries_and_placeholders():

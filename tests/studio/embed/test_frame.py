@@ -115,7 +115,7 @@ def test_a_hint_comes_without_advice_for_the_author(page, site):
 
     page.route("**/cubes/query", add_hint)
     note = show(page, site).get_by_role("article", name="Products").locator(".problem")
-    expect(note).to_have_text("Some members are not shown.")
+    expect(note).to_have_text("These numbers may not mean what they seem to.")
 
 
 def test_a_note_of_several_cards_appears_once(page, site, node):

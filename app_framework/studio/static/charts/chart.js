@@ -7,7 +7,7 @@ import { loadColors } from "./colors.js";
 import { UndrawableError, buildFigure } from "./figure.js";
 import { escapeText, findConfig, loadPlotly, plot } from "./library.js";
 import { readSeries } from "./series.js";
-import { hasCatalogue, say } from "../pivot/model/language.js";
+import { isEmbedded, say } from "../pivot/model/language.js";
 
 const PICTURE = { width: 1200, height: 675, letters: 150 };
 const charts = new WeakMap(); // by their places
@@ -21,6 +21,8 @@ class Chart {
     this.legend = el("ul", { class: "chart-legend", "aria-label": say("Legend") });
     this.canvas = el("div", { "aria-hidden": "true" });
     this.picture = el("div", { class: "plot", role: "img" }, this.canvas);
+    // plotly.js would take a swipe for a zoom or a click, and count a tap twice. Browsers scroll by themselves, and turn a tap into a click.
+    this.picture.addEventListener("touchstart", (event) => event.stopPropagation(), { capture: true, passive: true });
     this.notes = el("p", { class: "chart-notes" });
     place.replaceChildren(this.heading, this.legend, this.picture, this.notes);
   }
@@ -47,7 +49,7 @@ class Chart {
       if (!(error instanceof UndrawableError) && window.Plotly) console.error(error);
       this.picture.hidden = true;
       this.legend.replaceChildren();
-      this.notes.textContent = hasCatalogue && !(error instanceof UndrawableError) ? say("The chart could not be loaded.") : error.message;
+      this.notes.textContent = isEmbedded && !(error instanceof UndrawableError) ? say("The chart could not be loaded.") : error.message;
     }
     if (this.content === content) this.place.setAttribute("aria-busy", "false");
   }

@@ -3,8 +3,9 @@ import { isPercent, numberFormat, writerOf } from "../pivot/model/format.js";
 import { shortenAll } from "../pivot/model/labels.js";
 import { GAIN, LOSS, NEUTRAL, colorAt, withAlpha } from "./colors.js";
 import { escapeText } from "./library.js";
+import { areWhole, listTicks, writeTicks } from "./ticks.js";
 import { timeAxis, toAxisDate } from "./time_axis.js";
-import { locale, say } from "../pivot/model/language.js";
+import { say } from "../pivot/model/language.js";
 
 const SCALE_RATIO_MAX = 5; // between the largest numbers of measures that share a panel
 const MARKERS_MAX = 40;
@@ -33,19 +34,30 @@ const largest = ({ values }) => values.reduce((most, value) => Math.max(most, Ma
 const unitOf = ({ format }) => ["before", "after"].map((side) => numberFormat(format ?? "")?.[side] ?? "");
 const titleOf = (text) => ({ text: escapeText(text), standoff: 8, font: { size: 12 } });
 
-// The letters of plotly.js for thousands and billions are English.
-const plainTicks = () => (locale ? { exponentformat: "none" } : {});
-
 // What a click on each point of a series selects.
 const selectionsOf = ({ names, membersOf }, series) => names.map((_, at) => JSON.stringify(membersOf(series, at)));
 const withSelections = (chart, series) => (chart.membersOf ? { customdata: selectionsOf(chart, series) } : {});
 
-const valueAxis = (field, values = []) => {
+const countTicks = (pixels, least = 4) => Math.max(least, Math.floor(pixels / 110));
+const VALUE_AXIS = { type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true };
+
+// Returns about `count` ticks for an axis that reaches all `values`.
+const ticksOf = (field, values, count) => {
+  const isShare = isPercent(field.format);
   // Ticks are not divided as by the format #,##0,"k", so they cannot have its unit.
-  const [before, after] = numberFormat(field.format ?? "")?.thousands ? ["", ""] : unitOf(field).map(escapeText);
-  const unit = isPercent(field.format) ? { tickformat: ",.2~%" } : { tickprefix: values.some((value) => value < 0) ? "" : before, ticksuffix: after }; // not "$-5"
-  return { ...unit, type: "linear", gridcolor: GRID, zerolinecolor: EDGE, automargin: true, fixedrange: true, separatethousands: true, ...plainTicks() };
+  const [before, after] = isShare || numberFormat(field.format ?? "")?.thousands ? ["", ""] : unitOf(field);
+  const prefix = values.some((value) => value < 0) ? "" : before; // not "$-5"
+  const tickvals = listTicks(values, count, !isShare && areWhole(values));
+  return { tickvals, ticktext: writeTicks(tickvals, isShare).map((text) => escapeText(prefix + text + after)) };
 };
+const valueAxis = (field, values, count) => ({ ...VALUE_AXIS, ...ticksOf(field, values, count) });
+
+// Only plotly.js knows the counts of its bins. An axis that reaches more than half of its ticks has no fractions.
+const countAxis = (nticks) => ({ ...VALUE_AXIS, nticks, tickformat: ",d", autorangeoptions: { include: Math.floor(nticks / 2) + 1 } });
+
+// Returns the ends of the stacks of a panel, above and below zero.
+const listStackEnds = (panel) => [panel.filter(isEarlier), panel.filter((each) => !isEarlier(each))].flatMap((stacked) => [Math.min, Math.max].flatMap((choose) => (
+  panel[0].values.map((_, at) => stacked.reduce((sum, { values }) => sum + choose(0, values[at] ?? 0), 0)))));
 
 // Returns labels of at most some letters. plotly.js would merge equal ones, so invisible spaces tell them apart. It
 // would also lose a label such as `constructor`, which it finds in every object.
@@ -170,10 +182,10 @@ const drawPanels = (kind, chart, width, least) => {
     const letters = Math.max(4, Math.floor((isHorizontal ? size * (width - Math.max(...labels.map(({ length }) => length)) * LETTER_PX) : width - 60) / (1.15 * LETTER_PX)));
     if (hasTitles) layout.annotations.push({ text: escapeText(shortenAll(captions, letters)[at]), xref: "paper", yref: "paper", x: isHorizontal ? start : 0, y: isHorizontal ? 1 : domain[1], xanchor: "left", yanchor: "bottom", yshift: 4, showarrow: false, font: { weight: 600 } });
     const all = panel.flatMap(({ values }) => values);
-    const nticks = isHorizontal ? Math.max(2, Math.floor((size * width) / 110)) : Math.max(4, Math.floor((size * height) / 45));
+    const nticks = isHorizontal ? countTicks(size * width, 2) : Math.max(4, Math.floor((size * height) / 45));
     if (kind === "histogram") {
-      layout[`xaxis${id}`] = { ...valueAxis(panel[0].field, all), anchor: `y${id}`, showgrid: false, zeroline: false, ...(hasTitles ? {} : { title: titleOf(caption) }) };
-      layout[`yaxis${id}`] = { ...valueAxis({}), anchor: `x${id}`, domain, nticks, title: titleOf(say("Count")) };
+      layout[`xaxis${id}`] = { ...valueAxis(panel[0].field, all, countTicks(width)), anchor: `y${id}`, showgrid: false, zeroline: false, ...(hasTitles ? {} : { title: titleOf(caption) }) };
+      layout[`yaxis${id}`] = { ...countAxis(nticks), anchor: `x${id}`, domain, title: titleOf(say("Count")) };
       return panel.map(({ name, values, color }) => ({ type: "histogram", name: escapeText(name), x: values.filter((each) => each !== null), xaxis: `x${id}`, yaxis: `y${id}`, marker: { color }, opacity: panel.length > 1 ? 0.6 : 1, hovertemplate: `%{x}<br>${escapeText(say("Count"))}: %{y}<extra></extra>` }));
     }
     const room = isHorizontal ? (size * width) / 5 : (0.8 * (width - 70)) / chart.names.length / panel.length;
@@ -182,7 +194,8 @@ const drawPanels = (kind, chart, width, least) => {
       ...(isHorizontal ? { orientation: "h" } : {}),
       name: escapeText(each.name), [point]: places, [value]: each.values, [`${value}axis`]: `${value}${id}`, hovertext: hoverTexts(chart, each), hoverinfo: "text", ...withSelections(chart, each),
     }));
-    layout[`${value}axis${id}`] = { ...valueAxis(panel[0].field, all), anchor: point, domain, nticks, ...(traces.some(({ text }) => text) ? { range: rangeWithLabels(all, isHorizontal ? 0.3 : 20 / (size * height)) } : {}) };
+    const reached = isStacked(panel) ? listStackEnds(panel) : kind === "line" ? all : [0, ...all];
+    layout[`${value}axis${id}`] = { ...valueAxis(panel[0].field, reached, nticks), anchor: point, domain, ...(traces.some(({ text }) => text) ? { range: rangeWithLabels(all, isHorizontal ? 0.3 : 20 / (size * height)) } : {}) };
     return traces.flatMap((trace, index) => splitIncomplete(trace, panel[index])).flatMap(splitArea);
   });
   if (along) layout[`${point}axis`] = { ...along, anchor: isHorizontal || !hasTitles ? value : `y${panels.length}`, ...(chart.numbers ? { title: titleOf(chart.axis) } : {}) };
@@ -206,7 +219,7 @@ const drawPoints = (chart, width, height) => {
     const hovertext = chart.names.map((name, at) => [name, isByMember ? up.name : "", lines[0][at], lines[1][at]].filter(Boolean).map(escapeText).join("<br>"));
     return { type: "scatter", mode: "markers", name: escapeText(up.name), x: across.values, y: up.values, marker: { color: isByMember ? up.color : GAIN, size: chart.names.length > 300 ? 5 : 9, opacity: 0.75 }, hovertext, hoverinfo: "text", ...withSelections(chart, isByMember ? up : { path: [] }) };
   });
-  const [xaxis, yaxis] = pairs[0].slice(0, 2).map((each) => ({ ...valueAxis(each.field, each.values), title: titleOf(captionOf(each)) }));
+  const [xaxis, yaxis] = pairs[0].slice(0, 2).map((each, at) => ({ ...valueAxis(each.field, each.values, countTicks(at ? 2 * height : width)), title: titleOf(captionOf(each)) }));
   const notes = !second.length && series.length > 2 ? [say("Showing the first 2 of {total} columns.", { total: series.length })] : [];
   return { data, layout: { ...baseLayout(width, Math.max(220, height)), xaxis, yaxis }, notes, legend: isByMember ? pairs.map(([, up]) => up) : [] };
 };
@@ -224,11 +237,11 @@ const drawHeat = (chart, width, least) => {
   const isSmall = names.length <= 60 && series.length <= 30;
   const texts = isSmall ? byRow(series.map(({ exact, field }) => exact.map(writerOf(field)))) : [];
   const fits = isSmall && texts.flat().every(({ length }) => length * LETTER_PX + 4 <= room / series.length);
-  const { tickformat, tickprefix, ticksuffix } = valueAxis(series[0].field, hasLosses ? [-1] : []);
+  const ticks = ticksOf(series[0].field, [...series.flatMap(({ values }) => values), ...(hasLosses ? [-most, most] : [])], 6);
   const height = Math.max(least, Math.min(names.length, 60) * BAR_PX + 60);
   const trace = {
     type: "heatmap", x, y, z: byRow(series.map(({ values }) => values)), colorscale, ...(hasLosses ? { zmin: -most, zmax: most } : {}), xgap: isSmall ? 2 : 0, ygap: isSmall ? 2 : 0,
-    colorbar: { thickness: 10, outlinewidth: 0, lenmode: "pixels", len: Math.min(240, height - 50), y: 1, yanchor: "top", tickformat, tickprefix, ticksuffix, ...plainTicks() },
+    colorbar: { thickness: 10, outlinewidth: 0, lenmode: "pixels", len: Math.min(240, height - 50), y: 1, yanchor: "top", ...ticks },
     ...(chart.membersOf ? { customdata: byRow(series.map((each) => selectionsOf(chart, each))) } : {}),
     hovertext: byRow(series.map((each) => hoverTexts(chart, each))), hoverinfo: "text", hoverongaps: false,
     ...(fits ? { text: texts.map((row) => row.map(escapeText)), texttemplate: "%{text}", textfont: { size: 11, color: "#17212e" } } : {}),

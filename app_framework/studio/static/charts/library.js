@@ -1,7 +1,7 @@
 // Loads plotly.js, which the node serves from the Python package `plotly`, and sets it up for the Studio.
 import { findSigns } from "../pivot/model/format.js";
 import { addressOfPath } from "../request.js";
-import { cacheByLocale, hasCatalogue, locale, say } from "../pivot/model/language.js";
+import { cacheByLocale, isEmbedded, isolate, locale, say } from "../pivot/model/language.js";
 
 const ADDRESS = "/assets/plotly.min.js";
 const STYLE_OF_MAPS = /^[0-9a-f]{64}$/;
@@ -23,7 +23,7 @@ const load = () => new Promise((resolve, reject) => {
     marker.remove();
     script.remove();
     loading = null;
-    return reject(new Error(hasCatalogue ? say("The chart could not be loaded.") : "The chart library could not be loaded. Reload the page, and check that the package plotly is installed on the node."));
+    return reject(new Error(isEmbedded ? say("The chart could not be loaded.") : "The chart library could not be loaded. Reload the page, and check that the package plotly is installed on the node."));
   };
   script.addEventListener("load", finish);
   script.addEventListener("error", finish);
@@ -45,8 +45,11 @@ const days = (weekday) => names(7, { weekday }, (at) => Date.UTC(2023, 0, 1 + at
 const isMonthFirst = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" }).formatToParts(0)[0].type === "month";
 
 // Returns the pattern of plotly.js that writes a day and its month as the chosen locale does.
-export const findDayPattern = (options = {}) => new Intl.DateTimeFormat(locale, { month: "short", day: "numeric", ...options }).formatToParts(0)
-  .map(({ type, value }) => ({ day: "%-d", month: /^\d+$/.test(value) ? "%-m" : "%b", year: "%Y" })[type] ?? value).join("");
+export const findDayPattern = (options = {}) => {
+  const format = new Intl.DateTimeFormat(locale, { month: "short", day: "numeric", ...options });
+  const pattern = format.formatToParts(0).map(({ type, value }) => ({ day: "%-d", month: /^\d+$/.test(value) ? "%-m" : "%b", year: "%Y" })[type] ?? value).join("");
+  return isolate(pattern, format.format(0));
+};
 
 const findFormat = () => ({
   months: months("long"), shortMonths: months("short"), days: days("long"), shortDays: days("short"), decimal: findSigns().decimal, thousands: findSigns().group,

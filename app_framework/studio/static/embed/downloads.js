@@ -1,9 +1,20 @@
 // Saves the numbers of an embedded card as CSV or as a workbook, with the captions that it shows.
 import { openMenu } from "../pivot/dom.js";
 import { writeDays } from "../pivot/model/format.js";
-import { say } from "../pivot/model/language.js";
+import { locale, say } from "../pivot/model/language.js";
 import { textCell } from "../pivot/table/clipboard.js";
 import { cellsOf, requestWorkbook, sheetOf, toCsv } from "../pivot/table/export.js";
+
+// A spreadsheet finds the direction of each cell by itself, and may print the signs that isolate it on a page.
+const withoutIsolates = (text) => text.replace(/[\u2067\u2069]/g, "");
+
+// Dates without a format get the one in which the card prints them.
+const withDateFormat = (field) => {
+  if (field.format || !/^(date|timestamp)/.test(field.type) || field.type.endsWith("[]")) return field;
+  const parts = new Intl.DateTimeFormat(locale, { calendar: "gregory", year: "numeric", month: "2-digit", day: "2-digit" }).formatToParts(0);
+  const day = parts.map(({ type, value }) => ({ year: "%Y", month: "%m", day: "%d" })[type] ?? value.replaceAll("\u200f", "")).join("");
+  return { ...field, format: field.type === "date" ? day : `${day} %H:%M:%S` };
+};
 
 // A key figure has the numbers that its card prints, each with its days. The points of its trend would not add up to them:
 // a week is compared with a week, but a quarter with a quarter.
@@ -14,10 +25,11 @@ const sheetOfFigure = ({ field, total, change, latest, days, earlierDays }) => {
     latest && latest.now !== null && [latest.name, latest.now],
     isCompared(latest) && [latest.earlierName, latest.before],
   ];
+  const toRow = ([name, number]) => ({ values: [withoutIsolates(name), number] });
   return {
-    fields: [{ role: "level", type: "string" }, field],
+    fields: [{ role: "level", type: "string" }, withDateFormat(field)],
     heads: [[say("Period"), field.caption]],
-    rows: [{ isTotal: true, values: [days ? writeDays(days) : say("Total"), total] }, ...others.filter(Boolean).map((values) => ({ values }))],
+    rows: [{ isTotal: true, ...toRow([days ? writeDays(days) : say("Total"), total]) }, ...others.filter(Boolean).map(toRow)],
   };
 };
 
@@ -30,10 +42,11 @@ const writeCsv = (card) => {
 };
 
 const writeWorkbook = (card, scope) => {
-  const sheet = card.shown ? sheetOf(card.table) : sheetOfFigure(card.shownFigure);
+  const fields = { get: (name) => withDateFormat(card.table.fields.get(name)) };
+  const sheet = card.shown ? sheetOf({ ...card.table, fields }) : sheetOfFigure(card.shownFigure);
   const notes = [...card.notes, card.note.textContent];
   const parts = [[say("Period"), scope.days], [say("Filters"), [...scope.filters, ...card.scope].join("; ")], [say("Notes"), notes.filter(Boolean).join(" \u00b7 ")]];
-  const about = Object.fromEntries([[say("Title"), card.link.title], ...parts.filter(([, text]) => text)]);
+  const about = Object.fromEntries([[say("Title"), card.link.title], ...parts.filter(([, text]) => text).map((part) => part.map(withoutIsolates))]);
   return requestWorkbook(card.cube, { ...sheet, name: card.link.title, about, aboutName: say("Notes") });
 };
 

@@ -28,10 +28,13 @@ const readJson = async (response) => {
 };
 
 // These files need no token.
-const readCatalogue = async (language) => readJson(await fetch(addressOfPath(`/assets/embed/texts/${language}.json`)).catch(() => Promise.reject(unreachable())));
+const readFile = async (address) => readJson(await fetch(address).catch(() => Promise.reject(unreachable())));
+const readCatalogue = (language) => readFile(addressOfPath(`/assets/embed/texts/${language}.json`));
 
 // Returns the entries of a locale's language, or the English ones.
-export const loadCatalogue = (locale = "en") => {
+export const loadCatalogue = (locale) => {
+  // A browser keeps the files beside this script, so most dashboards open without this request.
+  if (!locale) return retry(() => readFile(new URL("texts/en.json", import.meta.url)), () => {});
   const { language } = new Intl.Locale(locale);
   return retry(() => readCatalogue(LANGUAGES.includes(language) ? language : "en"), () => {});
 };

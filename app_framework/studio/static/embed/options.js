@@ -1,7 +1,7 @@
 // Applies the options of `embed` to a dashboard, and refuses those that do not fit it. client.js has checked their types.
 import { withFields } from "../overview/cubes.js";
 import { LITERAL, numberFormat } from "../pivot/model/format.js";
-import { translate } from "../pivot/model/language.js";
+import { hasText, say, translate } from "../pivot/model/language.js";
 import { fromHash } from "../pivot/model/layout.js";
 import { dateOf, isPeriod } from "../pivot/period/period.js";
 import { post } from "../pivot/query/queries.js";
@@ -25,12 +25,18 @@ export const mergeWhere = (saved, { where = {} }) => ({ ...saved.where, ...where
 // The same for its period. A part that is null is removed.
 export const mergePeriod = (saved, { period = {} }) => Object.fromEntries(Object.entries({ ...saved.period, ...readPeriod(period) }).filter(([, part]) => part !== null && part !== ""));
 
+// The captions of the levels of a date come from the framework, so the catalogue has them. Those of the page come first.
+const withCaption = (field, levels) => {
+  const own = translate(field.caption, field.name);
+  const isOfDate = levels.some(({ part, span, unit }) => part || span || unit);
+  return { ...field, caption: own === field.caption && isOfDate && hasText(own) ? say(own) : own };
+};
+
 // Returns a cube with the captions and the formats of the page.
 export const adaptCube = (cube, { formats }) => {
-  const withCaption = (part) => ({ ...part, caption: translate(part.caption, part.name) });
-  const adaptHierarchy = (hierarchy) => ({ ...withCaption(hierarchy), levels: hierarchy.levels.map(withCaption) });
-  const dimensions = cube.dimensions.map((dimension) => ({ ...withCaption(dimension), hierarchies: dimension.hierarchies.map(adaptHierarchy) }));
-  return withFields({ ...cube, dimensions, measures: cube.measures.map(withCaption), formats });
+  const adaptHierarchy = (hierarchy) => ({ ...withCaption(hierarchy, hierarchy.levels), levels: hierarchy.levels.map((level) => withCaption(level, [level])) });
+  const adaptDimension = (dimension) => ({ ...withCaption(dimension, dimension.hierarchies.flatMap(({ levels }) => levels)), hierarchies: dimension.hierarchies.map(adaptHierarchy) });
+  return withFields({ ...cube, dimensions: cube.dimensions.map(adaptDimension), measures: cube.measures.map((measure) => withCaption(measure, [])), formats });
 };
 
 const listFormulas = (layout) => {

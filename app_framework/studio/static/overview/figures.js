@@ -8,7 +8,7 @@ import { earlierLayoutOf } from "../pivot/period/comparison.js";
 import { COMPARISONS, dateOf, nameOfGrain } from "../pivot/period/period.js";
 import { FUTURE_NOTE, askForPlan, describeEnd, describeGap, describeStrays } from "../pivot/period/plan.js";
 import { queriesOf } from "../pivot/query/queries.js";
-import { locale, say } from "../pivot/model/language.js";
+import { isolate, locale, say } from "../pivot/model/language.js";
 
 // Returns the plan of the key figures of a layout in a period; null without a date.
 export const askForTrend = async (cube, layout, period, signal) => (cube.dates.length || period.date ? askForPlan(cubeFor(cube, layout), { ...layout, rows: [], columns: [], period }, signal, { trend: period.grain ?? "auto" }) : null);
@@ -76,7 +76,7 @@ const planAlike = (model, wanted, period, plan) => {
     const [first, last] = data ? [data.from, data.to].map((day) => writeDays({ from: day, to: day })) : [];
     const beginsLate = say("The earlier period is incomplete. Data begins on {day}", { day: first ?? "" });
     const reason = before && (!earlierTotal.hasData ? say("No data for this period") : earlierTotal.running.length ? say("Not compared. The period is not over") : earlierTotal.uncovered.length > 0 && say("Not compared. Data begins on {day}", { day: first }));
-    const writePeriod = (point) => (lastPeriods.grain === "month" ? new Date(point.from).toLocaleDateString(locale, { timeZone: "UTC", month: "short", year: "numeric" }) : /day|week/.test(lastPeriods.grain) ? writeDays(point) : write(point.from));
+    const writePeriod = (point) => (lastPeriods.grain === "month" ? isolate(new Date(point.from).toLocaleDateString(locale, { timeZone: "UTC", month: "short", year: "numeric" })) : /day|week/.test(lastPeriods.grain) ? writeDays(point) : write(point.from));
     const figures = layout.values.map((name, at) => {
       const field = { ...cube.fields.get(name), type: answers[0].columns[at + (grain ? 1 : 0)].type };
       // A sum without rows is 0. A mean has no value there, and a closing balance has one that the answer lacks.

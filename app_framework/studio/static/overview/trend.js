@@ -1,9 +1,10 @@
 // The sparkline below a key figure. Incomplete periods are dotted, and the period that it is compared with is grey.
 //
 // It needs no chart library, whose start takes longer than the whole overview. The drawing stretches with its place.
+import { areWhole, writeTicks } from "../charts/ticks.js";
 import { el } from "../pivot/dom.js";
 import { isPercent, writerOf } from "../pivot/model/format.js";
-import { locale, say } from "../pivot/model/language.js";
+import { isolate, locale, say } from "../pivot/model/language.js";
 
 const SIZE = 1000;
 const LABELS_MAX = 4;
@@ -17,29 +18,28 @@ const svg = (tag, attributes, ...children) => {
 const placed = (element, style) => (Object.assign(element.style, style), element);
 
 // Returns two to four round numbers that cover zero and the values.
-const findTicks = (values) => {
+const findTicks = (values, isWhole) => {
   const [least, most] = [Math.min, Math.max].map((choose) => values.reduce((found, value) => choose(found, value ?? 0), 0));
-  const power = 10 ** Math.floor(Math.log10((most - least || 1) / 3));
-  const step = [1, 2, 2.5, 5, 10, 20].map((each) => each * power).find((each) => Math.ceil(most / each) - Math.floor(least / each) <= 3);
+  const power = 10 ** Math.floor(Math.log10(Math.max((most - least || 1) / 3, isWhole ? 1 : 0)));
+  const step = [1, 2, 2.5, 5, 10, 20].map((each) => each * power).find((each) => (!isWhole || Number.isInteger(each)) && Math.ceil(most / each) - Math.floor(least / each) <= 3);
   const first = Math.floor(least / step);
   return Array.from({ length: Math.max(1, Math.ceil(most / step) - first) + 1 }, (_, at) => (first + at) * step);
 };
 
 const formats = new Map(); // making one is slow
-const formatOf = (Format, options) => {
+const formatOf = (options) => {
   const key = JSON.stringify([locale, options]);
-  return formats.get(key) ?? formats.set(key, new Format(locale, options)).get(key);
+  return formats.get(key) ?? formats.set(key, new Intl.DateTimeFormat(locale, options)).get(key);
 };
-const writeTick = (value, { format }) => formatOf(Intl.NumberFormat, { maximumSignificantDigits: 3, notation: "compact", ...(isPercent(format) ? { style: "percent" } : {}) }).format(value);
 const writeLabel = ({ day, name }, grain, isLong) => {
   if (grain === "quarter" || grain === "year") return name;
-  return formatOf(Intl.DateTimeFormat, { timeZone: "UTC", calendar: "gregory", month: "short", ...(grain === "month" || isLong ? { year: "numeric" } : { day: "numeric" }) }).format(new Date(day));
+  return isolate(formatOf({ timeZone: "UTC", calendar: "gregory", month: "short", ...(grain === "month" || isLong ? { year: "numeric" } : { day: "numeric" }) }).format(new Date(day)));
 };
 
 // Returns the trend of a figure of `planFigures`.
 export const drawTrend = ({ field, grain, periods, values, earlierValues }) => {
   const [now, before] = [values, earlierValues ?? []].map((each) => each.map((value) => (value === null ? null : Number(value))));
-  const ticks = findTicks([...now, ...before]);
+  const ticks = findTicks([...now, ...before], !isPercent(field.format) && areWhole([...now, ...before]));
   const x = (at) => at / (periods.length - 1);
   const y = (value) => (ticks.at(-1) - value) / (ticks.at(-1) - ticks[0]);
   const point = (at, value) => `${(x(at) * SIZE).toFixed(1)} ${(y(value) * SIZE).toFixed(1)}`;
@@ -69,7 +69,7 @@ export const drawTrend = ({ field, grain, periods, values, earlierValues }) => {
   const every = Math.ceil(periods.length / LABELS_MAX);
   const isLong = Date.parse(periods.at(-1).day) - Date.parse(periods[0].day) > 366 * 86_400_000;
   const labels = [...periods.keys()].filter((at) => at % every === 0).map((at) => placed(el("span", { class: "x" }, writeLabel(periods[at], grain, isLong)), { left: `${100 * x(at)}%`, translate: x(at) > 0.9 ? "-80%" : "-50%" }));
-  const scale = ticks.map((tick) => placed(el("span", { class: "y" }, writeTick(tick, field)), { top: `${100 * y(tick)}%` }));
+  const scale = writeTicks(ticks, isPercent(field.format)).map((text, at) => placed(el("span", { class: "y" }, text), { top: `${100 * y(ticks[at])}%` }));
   const area = el("div", { onpointermove: follow, onpointerdown: follow, onpointerleave: () => (tip.hidden = marker.hidden = true) }, drawing, scale, labels, marker, tip);
   return placed(area, { marginLeft: `${Math.max(...scale.map(({ textContent }) => textContent.length)) + 1.5}ch` });
 };

@@ -2,7 +2,7 @@
 import { entryOf } from "./entries.js";
 import { nameOfRange } from "../period/period.js";
 import { nameOfMembers, writeDays, writerOf } from "./format.js";
-import { hasCatalogue, isEmbedded, say, sayList } from "./language.js";
+import { isTranslated, isEmbedded, say, sayList } from "./language.js";
 
 const MEMBERS_NAMED = 3;
 
@@ -46,7 +46,7 @@ export const describeOnly = (only, fields) => sayList("{first} or {second}", onl
 export const describeFilter = (filter, field, most = MEMBERS_NAMED, write = writerOf({ role: "level", ...field })) => {
   if (!listsMembers(filter)) {
     const { from, to, above, below, prefix, contains, path, relative } = filter;
-    if (relative !== undefined) return hasCatalogue ? nameOfRange(String(relative)) : String(relative);
+    if (relative !== undefined) return isTranslated ? nameOfRange(String(relative)) : String(relative);
     if (prefix !== undefined) return say("begins with {text}", { text: prefix });
     if (contains !== undefined) return say("contains {text}", { text: contains });
     if ("all" in filter || "none" in filter) return [["with {members}", filter.all], ["without {members}", filter.none]].filter(([, members]) => members !== undefined).map(([text, members]) => say(text, { members: sayList("{first} and {second}", [members].flat().map(write)) })).join(", ");

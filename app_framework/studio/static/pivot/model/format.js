@@ -1,6 +1,6 @@
 // Writes numbers, dates and members exactly, in the format of the model and with the signs and names of the reader's language.
 import { writerOfRanges } from "./ranges.js";
-import { cacheByLocale, isEmbedded, locale, say } from "./language.js";
+import { cacheByLocale, isEmbedded, isolate, locale, say } from "./language.js";
 
 export const NOT_AVAILABLE = "N/A";
 
@@ -122,8 +122,7 @@ const PARTS = {
 };
 const hasNames = ({ part, format, short = "" }) => Object.hasOwn(PARTS, part) && !format && !/(^|[^a-z])(number|num|no)\.?$/i.test(short);
 
-const monthOfYear = named({ month: "long", year: "numeric" });
-const shortDay = named({ dateStyle: "medium" });
+const [monthOfYear, shortDay] = [{ month: "long", year: "numeric" }, { dateStyle: "medium" }].map(named).map((write) => (at) => isolate(write(at)));
 const SPANS = {
   week: (at) => say("Week of {day}", { day: shortDay(at) }),
   month: monthOfYear,
@@ -136,7 +135,7 @@ const spanWriter = (span) => (value) => {
 };
 
 // Returns some days as the reader's language writes them: "Mar 3 \u2013 9, 2025".
-export const writeDays = ({ from, to }) => new Intl.DateTimeFormat(locale, { timeZone: "UTC", calendar: "gregory", dateStyle: "medium" }).formatRange(Date.parse(from), Date.parse(to));
+export const writeDays = ({ from, to }) => isolate(new Intl.DateTimeFormat(locale, { timeZone: "UTC", calendar: "gregory", dateStyle: "medium" }).formatRange(Date.parse(from), Date.parse(to)));
 
 // Returns a day in a note. The Studio writes it as a query does.
 export const writeDay = (day) => (isEmbedded ? writeDays({ from: day, to: day }) : day);
@@ -155,7 +154,7 @@ export const writerOf = (field) => {
   if (ranges) return over(writerOfRanges(ranges, field.isWhole));
   if (hasNames(field)) return over((value) => PARTS[part](value) || plain(value));
   if (Object.hasOwn(SPANS, span) && !format) return over(spanWriter(span));
-  if (/^(date|time)/.test(type) && !type.endsWith("[]")) return over(format ? timeFormat(format) : date);
+  if (/^(date|time)/.test(type) && !type.endsWith("[]")) return over((value) => isolate((format ? timeFormat(format) : date)(value)));
   if (!isNumeric(type)) return over(plain);
   const options = format ? numberFormat(format) : null;
   // The difference of two percentages is in points.
@@ -199,7 +198,8 @@ export const readNumber = (typed, { type, format, caption }) => {
   const bare = (hasUnit ? text.slice(0, -after.trim().length) : text).replace("%", "").replace(/[\s\u00a0\u202f]/g, group.trim() ? "" : " ").trim();
   const [whole, fraction, ...more] = bare.split(decimal);
   const groups = whole.split(group.trim() || " ");
-  const isGrouped = groups.length === 1 || groups.every((each, at) => (at ? /^\d{3}$/ : /^-?\d{1,3}$/).test(each));
+  const size = grouping().formatToParts(1e7)[2].value.length; // India writes 1,00,00,000
+  const isGrouped = groups.length === 1 || [3, size].some((digits) => new RegExp(`^-?\\d{1,${digits}}( \\d{${digits}})* \\d{3}$`).test(groups.join(" ")));
   const shown = groups.join("") + (fraction ? `.${fraction}` : "");
   if (more.length || !isGrouped || !/^-?\d+(\.\d+)?$/.test(shown)) throw new Error(say("\u201c{text}\u201d is not a number. Write it as in the table, such as {example}.", { text: typed, example: writeDouble(1234.5) }));
   const exact = hasUnit && thousands ? String(subtract(`${shown}e${3 * thousands}`, 0)) : shown; // 12k is 12,000

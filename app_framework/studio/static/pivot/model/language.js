@@ -3,8 +3,8 @@
 
 /** @type {string | undefined} */
 export let locale;
-export let isEmbedded = false;
-export let hasCatalogue = false;
+export let isEmbedded = false; // its readers are customers, who get no texts for operators
+export let isTranslated = false;
 let entries = new Map();
 let ownEntries = new Map();
 
@@ -12,7 +12,7 @@ let ownEntries = new Map();
 export const useLanguage = (language) => {
   locale = language.locale;
   isEmbedded = true;
-  hasCatalogue = Boolean(language.catalogue);
+  isTranslated = Boolean(language.locale || language.texts);
   ownEntries = new Map(Object.entries(language.texts ?? {}));
   entries = new Map([...Object.entries(language.catalogue ?? {}), ...ownEntries]);
 };
@@ -28,6 +28,9 @@ export const cacheByLocale = (make) => {
   return () => made.get(locale) ?? made.set(locale, make()).get(locale);
 };
 
+// Pages run from left to right, so a date or a sentence in the other direction would be mixed up with what stands beside it.
+export const isolate = (text, sample = text) => (/[\u0590-\u08ff\u200f]/.test(sample) ? `\u2067${text}\u2069` : text);
+
 export const hasText = (key) => entries.has(key);
 
 export const fillIn = (text, values = {}) => text.replace(/\{(\w+)\}/g, (all, name) => (Object.hasOwn(values, name) ? (values[name] ?? "").toLocaleString(locale) : all));
@@ -35,7 +38,8 @@ export const fillIn = (text, values = {}) => text.replace(/\{(\w+)\}/g, (all, na
 // Returns a text with values in its placeholders. An entry may have a form for each plural category of `count`.
 export const say = (key, values = {}) => {
   const entry = entries.get(key) ?? key;
-  return fillIn(typeof entry === "string" ? entry : (entry[new Intl.PluralRules(locale).select(values.count)] ?? entry.other), values);
+  const text = typeof entry === "string" ? entry : (entry[new Intl.PluralRules(locale).select(values.count)] ?? entry.other);
+  return fillIn(text.includes("{") ? isolate(text) : text, values);
 };
 
 // Returns a title or a caption as the page around the dashboard translates it.

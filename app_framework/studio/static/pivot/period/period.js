@@ -6,7 +6,7 @@
 // {from, to} with two days; without it, all time counts. `compare` is "previous" or "year". Every key may be missing.
 // The node works out which days these are, see plan.js.
 import { writeDays } from "../model/format.js";
-import { hasCatalogue, hasText, say } from "../model/language.js";
+import { isTranslated, hasText, say } from "../model/language.js";
 
 export const UNITS = ["day", "week", "month", "quarter", "year"];
 export const COMPARISONS = { previous: "previous period", year: "previous year" };
@@ -40,7 +40,7 @@ export const wordsOf = (range) => (typeof range === "string" ? range : `${range.
 // Returns the name of a relative period. A catalogue cannot have all that the node understands.
 export const nameOfRange = (words) => {
   const name = words[0].toUpperCase() + words.slice(1);
-  if (!hasCatalogue || hasText(name)) return say(name);
+  if (!isTranslated || hasText(name)) return say(name);
   if (words.endsWith(OF_LATEST)) return say("{period} as of latest data", { period: nameOfRange(words.replace(OF_LATEST, "")) });
   const [, from, to] = /^([\d-]{10}) to ([\d-]{10})$/.exec(words) ?? [];
   if (from) return writeDays({ from, to });

@@ -3,7 +3,7 @@ import { el } from "../dom.js";
 import { describeDays } from "../model/filter.js";
 import { post } from "../query/queries.js";
 import { OF_LATEST, PRESETS, nameOfRange } from "./period.js";
-import { hasCatalogue, say } from "../model/language.js";
+import { isTranslated, say } from "../model/language.js";
 
 const PATIENCE_MS = 250; // until typed words are sent to the node
 
@@ -20,8 +20,8 @@ export const relativeFieldOf = (cube, field, before, zone) => {
   const written = typeof before?.relative === "string" ? before.relative : field.unit === "day" ? "last 7 days" : PRESETS[field.unit][0];
   const words = written.endsWith(OF_LATEST) ? written.slice(0, -OF_LATEST.length) : written;
   // The node reads only English, so a translated dashboard has no input for words.
-  const common = hasCatalogue ? [...new Set([...PRESETS[field.unit], words])] : PRESETS[field.unit];
-  const choice = el("select", {}, ...common.map((each) => new Option(nameOfRange(each), each)), !hasCatalogue && new Option("Custom\u2026", ""));
+  const common = isTranslated ? [...new Set([...PRESETS[field.unit], words])] : PRESETS[field.unit];
+  const choice = el("select", {}, ...common.map((each) => new Option(nameOfRange(each), each)), !isTranslated && new Option("Custom\u2026", ""));
   choice.value = common.includes(words) ? words : "";
   const custom = el("input", { type: "text", value: words, hidden: choice.value !== "", "aria-label": "Custom period", placeholder: "last 90 days", autocomplete: "off" });
   const latest = el("input", { type: "checkbox", checked: words !== written });
