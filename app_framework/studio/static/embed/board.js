@@ -7,6 +7,7 @@ import { el } from "../pivot/dom.js";
 import { writeDays } from "../pivot/model/format.js";
 import { say, translate } from "../pivot/model/language.js";
 import { EMPTY } from "../pivot/model/layout.js";
+import { loadScript } from "../pivot/on_demand.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { adaptCube } from "./options.js";
 
@@ -47,7 +48,7 @@ export class Board {
     const title = saved.view ?? saved.title;
     const select = (members) => Object.keys(members).length && this.tell({ type: "select", members, source: { card: title, cube: saved.cube } });
     const openMenu = async (button) => {
-      const { openDownloads } = await import("./downloads.js");
+      const { openDownloads } = await loadScript("embed/downloads.js");
       openDownloads(button, card, () => this.#describeScope(card), (file, name) => this.tell({ type: "file", file, name }));
     };
     const card = Object(new Card(translate(title), this.#findSource(saved), Object({ openMenu: downloads && openMenu, tellAway, select: isSelectable ? select : null })));

@@ -1,10 +1,11 @@
 // Says on the card of a measure that nothing tells whether to sum its values, and switches between sum and average.
 import { el } from "../pivot/dom.js";
+import { loadScript } from "../pivot/on_demand.js";
 
 const NAMES = { sum: "sum", avg: "average" };
 
 const switchAggregation = async (cube, name, aggregation, wanted) => {
-  const [{ changeModel }, { suggestCaption }] = await Promise.all([import("../pivot/own/kept_fields.js"), import("../pivot/own/model_dialog.js")]);
+  const [{ changeModel }, { suggestCaption }] = await Promise.all([loadScript("pivot/own/kept_fields.js"), loadScript("pivot/own/model_dialog.js")]);
   const caption = suggestCaption({ caption: cube.fields.get(name).caption, aggregation }, wanted);
   await changeModel(cube, { fields: [{ path: ["measures", name], aggregation: wanted, caption }] });
 };

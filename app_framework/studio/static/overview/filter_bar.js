@@ -4,6 +4,7 @@ import { splitterOfCaptions } from "../pivot/model/fields.js";
 import { describeFilter } from "../pivot/model/filter.js";
 import { EMPTY, withFilter } from "../pivot/model/layout.js";
 import { say } from "../pivot/model/language.js";
+import { loadScript } from "../pivot/on_demand.js";
 
 export class FilterBar {
   // `listCubes()` returns the cubes whose levels can filter, and `change(where)` gets the next filters.
@@ -44,7 +45,7 @@ export class FilterBar {
   }
 
   async #edit(cube, level) {
-    const { editFilter } = await import("../pivot/panel/filter_dialog.js");
+    const { editFilter } = await loadScript("pivot/panel/filter_dialog.js");
     const where = Object.fromEntries(Object.entries(this.where).filter(([name]) => cube.fields.has(name)));
     editFilter(cube, { ...EMPTY, where }, level, (filter) => this.set(level, filter));
   }

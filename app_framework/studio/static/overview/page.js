@@ -5,6 +5,7 @@ import { entryOf } from "../pivot/model/entries.js";
 import { fieldsOf, hasLevel, splitterOfCaptions } from "../pivot/model/fields.js";
 import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
+import { loadScript, reportFailedLoads } from "../pivot/on_demand.js";
 import { PeriodControl } from "../pivot/period/control.js";
 import { PeriodError } from "../pivot/period/period.js";
 import { findOldestVersions } from "../pivot/period/plan.js";
@@ -34,7 +35,7 @@ const defaultsFor = (define) => {
   return { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, measures, by: null, define: {} };
 };
 // Only a cube with several currencies pays for their script.
-const { AmountsByCurrency } = cube.currencies ? await import("./currencies.js") : {};
+const { AmountsByCurrency } = cube.currencies ? await loadScript("overview/currencies.js") : {};
 const listMeasures = (fields) => [...fields.values()].filter(({ role, visible, type }) => role === "measure" && visible && isNumeric(type));
 const listLevels = (fields) => [...fields.values()].filter(({ role, visible, slicing, measured, elements }) => role === "level" && visible && !slicing && !measured && !elements);
 const addressOf = (next) => writeState(next, defaultsFor(next.define));
@@ -48,6 +49,7 @@ const say = (name, text, ...more) => {
   one(name).replaceChildren(text, ...more);
   one(name).hidden = !text;
 };
+reportFailedLoads((text) => say("link-problem", text));
 const isByCurrency = (name) => Object.hasOwn(cube.currencies ?? {}, name);
 const rankedBy = () => (state.measures.includes(state.by) ? state.by : state.measures.find((name) => !isByCurrency(name)) ?? state.measures[0]);
 
@@ -162,6 +164,7 @@ const change = (next, { keepAddress = false } = {}) => {
   cube.fields = fieldsOf(cube, state.define);
   if (!keepAddress) history.pushState(null, "", addressOf(state));
   say("told", "");
+  say("link-problem", "");
   filters.update(state.where);
   control.update(state.period);
   arrange(one("figures"), figures, state.measures, createFigure);
@@ -221,7 +224,7 @@ const asPivot = {
 // A new measure becomes the first key figure. It takes the place of the last one, unless the reader has chosen them.
 const addMeasure = async () => {
   const most = state.measures.join() === defaultsFor(state.define).measures.join() ? MEASURES_FIRST : MEASURES_MAX;
-  (await import("../pivot/own/kept_fields.js")).openMeasure(cube, asPivot.layout, undefined, (next) => {
+  (await loadScript("pivot/own/kept_fields.js")).openMeasure(cube, asPivot.layout, undefined, (next) => {
     const added = next.values.slice(-1).filter((name) => listMeasures(fieldsOf(cube, next.define)).some((field) => field.name === name));
     asPivot.show({ ...next, values: [...added, ...state.measures].slice(0, most) });
   });
@@ -235,12 +238,14 @@ const acts = {
   customize,
   measure: addMeasure,
   more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["New measure\u2026", addMeasure], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change({ ...defaultsFor(state.define), define: state.define })]]),
-  save: async () => (await import("../pivot/views/application.js")).saveAsApplication(cube, asPivot.layout, (text) => say("told", text)),
-  model: async () => (await import("../pivot/own/model_dialog.js")).editModel(cube, asPivot),
+  save: async () => (await loadScript("pivot/views/application.js")).saveAsApplication(cube, asPivot.layout, (text) => say("told", text)),
+  model: async () => (await loadScript("pivot/own/model_dialog.js")).editModel(cube, asPivot),
 };
 document.addEventListener("click", ({ target }) => {
   const button = target.closest?.("[data-act]");
-  if (button) acts[button.dataset.act](button);
+  if (!button) return;
+  say("link-problem", "");
+  acts[button.dataset.act](button);
 });
 one("by").addEventListener("change", ({ target }) => change({ ...state, by: target.value }));
 document.querySelector("[data-cubes]")?.addEventListener("change", ({ target }) => location.assign(target.value));

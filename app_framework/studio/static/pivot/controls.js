@@ -5,6 +5,7 @@ import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
 import { entryOf } from "./model/entries.js";
 import { CHARTS, EMPTY, fromHash, nameOfTop, toHash, withFilter } from "./model/layout.js";
+import { loadScript } from "./on_demand.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
@@ -15,7 +16,7 @@ import { OpenView } from "./views/open_view.js";
 export { loadColumns } from "./own/columns.js";
 
 const TOPS = [5, 10, 20, 50];
-const loadOwn = () => import("./own/kept_fields.js");
+const loadOwn = () => loadScript("pivot/own/kept_fields.js");
 
 export class Controls {
   // `page` has the cube, the table, the first layout, `layout` and `shown` as they are now, and the functions of page.js.
@@ -26,9 +27,9 @@ export class Controls {
       change,
       say: tell,
       versions: () => page.shown.answers[0].versions,
-      showRows: async (cell, name) => (await import("./drill/rows.js")).showRows(cell, name),
-      prove: async (cell) => (await import("./table/export_menu.js")).saveProof(cell, page),
-      explain: async (...question) => (await import("./drill/change.js")).explainChange(...question),
+      showRows: async (cell, name) => (await loadScript("pivot/drill/rows.js")).showRows(cell, name),
+      prove: async (cell) => (await loadScript("pivot/table/export_menu.js")).saveProof(cell, page),
+      explain: async (...question) => (await loadScript("pivot/drill/change.js")).explainChange(...question),
     });
     this.panel = new FieldPanel(cube, one("fields"), one("shelves"), {
       change,
@@ -36,7 +37,7 @@ export class Controls {
       measure: (name) => this.#editMeasure(name),
       ranges: async (name) => (await loadOwn()).openRanges(cube, page.layout, name, page.renew),
       deleteField: (name) => loadOwn().then(({ deleteOwn }) => deleteOwn(cube, page.layout, name)).then(page.renew, (error) => page.showError(error.message)),
-      model: async (name) => (await import("./own/model_dialog.js")).editModel(cube, { get layout() { return page.layout; }, show: page.renew, write: toHash }, name),
+      model: async (name) => (await loadScript("pivot/own/model_dialog.js")).editModel(cube, { get layout() { return page.layout; }, show: page.renew, write: toHash }, name),
     });
     this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)), { hasFold: false });
     one("time").replaceWith(this.period.element);
@@ -73,7 +74,7 @@ export class Controls {
   }
 
   async #filter(name) {
-    const { editFilter, editRange } = await import("./panel/filter_dialog.js");
+    const { editFilter, editRange } = await loadScript("pivot/panel/filter_dialog.js");
     const { cube, layout, change } = this.page;
     const kind = cube.fields.get(name)?.role === "measure" ? "having" : "where";
     const set = (filter) => change(withFilter(this.page.layout, name, filter, kind));
@@ -100,7 +101,7 @@ export class Controls {
       ["Swap rows and columns", () => change({ ...layout, rows: columns, columns: rows, sort: null, toggled: [], depth: null })],
       [totals ? "Hide totals" : "Show totals", () => change({ ...layout, totals: !totals })],
       ["New measure\u2026", () => this.#editMeasure()],
-      ["Show query", async () => (await import("./query/query_dialog.js")).showQuery(cube, this.page.shown?.grid, layout).catch((error) => say(error.message))],
+      ["Show query", async () => (await loadScript("pivot/query/query_dialog.js")).showQuery(cube, this.page.shown?.grid, layout).catch((error) => say(error.message))],
       null,
       ["Reset", () => change(first)],
     ]);
@@ -108,14 +109,18 @@ export class Controls {
 
   #connectTools() {
     const { page } = this;
-    const { cube, table, change, say, tell } = page;
+    const { cube, table, change, tell, showError } = page;
     const acts = {
       cancel: page.cancel,
       views: (button) => this.openView.openMenu(button),
-      export: async (button) => page.shown && (await import("./table/export_menu.js")).openExports(button, page),
+      export: async (button) => {
+        const { openExports } = await loadScript("pivot/table/export_menu.js");
+        tell(""); // an earlier attempt may have failed
+        if (page.shown) openExports(button, page);
+      },
       skip: () => table.focus(),
       more: (button) => this.#openMore(button),
-      save: async () => (await import("./views/application.js")).saveAsApplication(cube, page.layout, tell),
+      save: async () => (await loadScript("pivot/views/application.js")).saveAsApplication(cube, page.layout, tell),
       tab: ({ value }) => {
         one("stage").dataset.tab = value;
         for (const tab of document.querySelectorAll("[data-act=tab]")) tab.setAttribute("aria-pressed", tab.value === value);
@@ -135,7 +140,7 @@ export class Controls {
       try {
         await acts[button?.dataset.act]?.(button);
       } catch (error) {
-        say(error.message);
+        showError(error.message);
       }
     });
     const onChoice = (name, changed) => one(name).addEventListener("change", ({ target }) => change({ ...page.layout, ...changed(target.value || null, page.layout) }));

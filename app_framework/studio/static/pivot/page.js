@@ -3,6 +3,7 @@
 import { el, one, select } from "./dom.js";
 import { fieldsOf } from "./model/fields.js";
 import { CHARTS, EMPTY, UnreadableLayoutError, fromHash, remove, toHash, withFilter, withRanking } from "./model/layout.js";
+import { loadScript, reportFailedLoads } from "./on_demand.js";
 import { OF_LATEST, PeriodError } from "./period/period.js";
 import { answerOf, describeAway, describeEmpty, describeMissing, describePeriods, listHints } from "./query/answer.js";
 import { RefusedError, keyOf } from "./query/queries.js";
@@ -135,7 +136,7 @@ const showChart = async () => {
   const place = one("chart");
   const isWanted = () => shown !== null && Object.hasOwn(CHARTS, layout.chart);
   if (isWanted()) {
-    const { drawChart } = await import("../charts/chart.js"); // only for those who look at charts
+    const { drawChart } = await loadScript("charts/chart.js"); // only for those who look at charts
     const isNew = place.hidden;
     place.hidden = !isWanted();
     if (isWanted() && !isNew) drawChart(place, layout.chart, table, { cube, shown }); // what appears is drawn once it has a size
@@ -175,6 +176,7 @@ const tell = (text, buttons = [], { isError = false } = {}) => {
   write(told, text, buttons.map(([name, act]) => action(name, act)));
 };
 const showError = (text) => tell(text, [], { isError: true });
+reportFailedLoads(showError);
 
 // A refused query has no numbers, unless they are there already. What helps is a click away.
 const refuse = (error) => {
@@ -233,8 +235,8 @@ document.addEventListener("visibilitychange", () => !document.hidden && isStale 
 // ---- the address ----
 
 const first = { ...EMPTY, ...cube.first };
-const fromPerspective = async (old) => (await import("./model/perspective.js")).converted(cube, old);
-const besideModel = async (found) => (Object.keys(found?.define ?? {}).some((name) => Object.hasOwn(cube.own, name)) ? (await import("./own/kept_fields.js")).separateFromModel(cube, found) : found);
+const fromPerspective = async (old) => (await loadScript("pivot/model/perspective.js")).converted(cube, old);
+const besideModel = async (found) => (Object.keys(found?.define ?? {}).some((name) => Object.hasOwn(cube.own, name)) ? (await loadScript("pivot/own/kept_fields.js")).separateFromModel(cube, found) : found);
 
 const open = async () => {
   let found = null;
@@ -258,7 +260,7 @@ const open = async () => {
 addEventListener("popstate", open);
 const opened = open();
 
-const { Controls, loadColumns } = await import("./controls.js");
+const { Controls, loadColumns } = await loadScript("pivot/controls.js");
 await Promise.all([opened, loadColumns(cube)]);
 controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, showError, fromPerspective, besideModel, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);

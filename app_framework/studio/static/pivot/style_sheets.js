@@ -8,6 +8,10 @@ const loading = new Map();
 /** @param {string} path the file, from this folder */
 export const loadStyles = (path) => {
   const href = addressOfPath(`/assets/pivot/${path}`);
-  if (!loading.has(path)) loading.set(path, new Promise((resolve) => document.head.append(el("link", { rel: "stylesheet", href, onload: resolve, onerror: resolve }))));
+  const load = (resolve) => {
+    const onerror = () => resolve(loading.delete(path)); // the next dialog tries again
+    document.head.append(el("link", { rel: "stylesheet", href, onload: resolve, onerror }));
+  };
+  if (!loading.has(path)) loading.set(path, new Promise(load));
   return loading.get(path);
 };

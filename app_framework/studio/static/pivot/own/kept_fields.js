@@ -5,6 +5,7 @@ import { entryOf } from "../model/entries.js";
 import { cubeFor, fieldsOf } from "../model/fields.js";
 import { namesIn } from "../model/formula.js";
 import { fromHash } from "../model/layout.js";
+import { loadScript } from "../on_demand.js";
 import { listViews } from "../views/views.js";
 import { deleteField, forgetMembers, renameMeasure } from "./changes.js";
 import { loadColumns } from "./columns.js";
@@ -99,14 +100,14 @@ const findGivenName = (cube, field) => Object.keys(cube.own).find((name) => cube
 
 // Opens the dialog of a new measure, or of the measure with a name. `show` gets the layout with the measure.
 export const openMeasure = async (cube, layout, name, show) => {
-  const [{ editMeasure }] = await Promise.all([import("./measure_dialog.js"), cube.open_columns ?? loadColumns(cube)]);
+  const [{ editMeasure }] = await Promise.all([loadScript("pivot/own/measure_dialog.js"), cube.open_columns ?? loadColumns(cube)]);
   const borrowed = borrowFields(cube, layout, name);
   editMeasure(cubeFor(cube, borrowed), borrowed, name, async (next) => show(await keepFields(cube, borrowed, next, name)));
 };
 
 // Opens the dialog of some ranges, or of new ranges of the field with a name.
 export const openRanges = async (cube, layout, field, show) => {
-  const { editRanges } = await import("./ranges_dialog.js");
+  const { editRanges } = await loadScript("pivot/own/ranges_dialog.js");
   const name = findGivenName(cube, field);
   const borrowed = borrowFields(cube, layout, name);
   const edited = entryOf(borrowed.define, name)?.ranges === undefined ? undefined : name;

@@ -3,6 +3,7 @@ import { el, openForm, radio } from "../dom.js";
 import { entryOf } from "../model/entries.js";
 import { isDay, isWithinDay, membersOf } from "../model/filter.js";
 import { compare, editable, isNumeric, readNumber, writerOf } from "../model/format.js";
+import { loadScript } from "../on_demand.js";
 import { relativeFieldOf } from "../period/relative_field.js";
 import { MEMBERS_MAX, MemberSearch, namesOfList } from "./member_search.js";
 import { say } from "../model/language.js";
@@ -33,7 +34,7 @@ const rangeOf = (before, field) => {
 // Lets the reader choose a filter by a level: some members, all but some, or a range. `done` gets it, or undefined for none.
 export const editFilter = async (cube, layout, name, done) => {
   const field = cube.fields.get(name);
-  if (field.role === "tree") return (await import("../tree/filter_dialog.js")).editTreeFilter(cube, layout, name, done);
+  if (field.role === "tree") return (await loadScript("pivot/tree/filter_dialog.js")).editTreeFilter(cube, layout, name, done);
   const write = writerOf(field);
   const before = entryOf(layout.where, name);
   const { members, isExcluded } = before === undefined ? { members: [], isExcluded: false } : membersOf(before);

@@ -2,6 +2,7 @@
 import { el } from "../dom.js";
 import { captionOfDate } from "../model/fields.js";
 import { writeDays } from "../model/format.js";
+import { loadScript } from "../on_demand.js";
 import { COMPARISONS, OF_LATEST, PRESETS, dateOf, grainsOf, listDates, nameOfRange } from "./period.js";
 import { say } from "../model/language.js";
 
@@ -73,7 +74,7 @@ export class PeriodControl {
     if (words === OWN) return;
     if (words !== CUSTOM) return this.set({ range: words && words + (this.latest.checked ? OF_LATEST : "") });
     this.update(this.period, { zone: this.zone }); // the dialog may be cancelled
-    const { editPeriod } = await import("./dialog.js");
+    const { editPeriod } = await loadScript("pivot/period/dialog.js");
     editPeriod(this.cube, this.period, this.zone, (range) => this.set({ range }));
   }
 }

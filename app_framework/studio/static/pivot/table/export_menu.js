@@ -1,6 +1,7 @@
 // The menu Export, and the download of a proof.
 import { copyText, one, openMenu } from "../dom.js";
 import { CHARTS } from "../model/layout.js";
+import { loadScript } from "../on_demand.js";
 import { XLSX, addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf } from "./export.js";
 
 export const saveProof = async (cell, { tell, showError }) => {
@@ -21,7 +22,7 @@ export const openExports = (button, page) => {
     save(await fileOf(cube, layout, type), `${cube.name}.${ending}`);
     tell(lacking && `File saved.${lacking}`);
   };
-  const saveChart = async (write, ending) => save(await (await import("../../charts/chart.js"))[write](one("chart")), `${cube.caption}.${ending}`);
+  const saveChart = async (write, ending) => save(await (await loadScript("charts/chart.js"))[write](one("chart")), `${cube.caption}.${ending}`);
   const choices = [
     ["Table for Excel", async () => save(await workbookOf(table, { ...page.shown, cube }), `${cube.caption}.xlsx`)],
     ["Table as CSV", () => save(toCsv(cellsOf(table, page.shown.answers)), `${cube.name}.csv`)],
