@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite
+    from app_framework.database import Database
     from app_framework.olap.access.own_rows import OwnRows
     from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
@@ -57,6 +58,10 @@ class BaseCube:
     """Returns the only rows that can affect the results of its user, None if every commit may."""
     read_lasting_condition: Callable[[], str | None] = lambda: None
     """Returns `read_condition` without the parts that change with the versions; None if it has none, or needs them."""
+    find_tables: Callable[[], tuple[Database, Collection[str]] | None] = lambda: None
+    """Returns the tables of this process that have all its rows; None if other nodes have some."""
+    spans_nodes: bool = False
+    """Whether other nodes of a cluster may compute its results, so that its `versions` mean the same on all nodes."""
 
 
 class FrameworkCube(ABC):
