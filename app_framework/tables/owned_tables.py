@@ -426,7 +426,9 @@ class OwnedTables(ForwardingEngine):
         active = dict(record.partitions[number].active)
         unreachable = links.unreachable_from(me)
         if not links.majority.isdisjoint(active):
-            reason = f"{me!r} cannot use while it is cut off from the majority; try {links.describe(links.majority)}"
+            # From here, nodes that have died look like those behind a broken network.
+            advice = f"start {links.describe(links.majority)}, or use one of them if it still runs"
+            reason = f"{me!r} cannot use while it is cut off from the majority; {advice}"
         elif owner not in unreachable and links.leader in unreachable:  # it may not learn of new owners
             reason = f"{me!r} cannot use while its link to the leader is broken; use {links.describe([links.leader])}"
         else:

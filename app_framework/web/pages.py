@@ -6,13 +6,15 @@ import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from starlette.datastructures import Headers
+from starlette.requests import HTTPConnection
 from starlette.responses import RedirectResponse, Response
 from typing_extensions import override
 
 from app_framework._internal.concurrency.late_imports import import_in_thread
+from app_framework.web.access import access_of
 from app_framework.web.content.encoding import dumps
 from app_framework.web.serving.guard import PREFIX_HEADER
 
@@ -82,8 +84,16 @@ class HtmlPage(Response):
         if "node" not in self._values:
             self._values = {**self._values, "node": scope["app"].state.describe_node()}
         self._values = {**self._values, **scope.get(PAGE_VALUES, {})}
+        if isinstance(node := self._values["node"], Mapping) and "pages" in node:
+            self._values = {**self._values, "node": keep_open_pages(node, HTTPConnection(scope))}
         self.render_below(path_prefix(scope))
         await super().__call__(scope, receive, send)
+
+
+def keep_open_pages(node: Mapping[str, Any], connection: HTTPConnection) -> dict[str, Any]:
+    """Return the description of a node with only those pages in its navigation that the user may open."""
+    access = access_of(connection)
+    return {**node, "pages": [page for page in node["pages"] if access.opens(page["url"])]}
 
 
 def path_prefix(scope: Scope) -> str:

@@ -19,7 +19,7 @@ def test_looking_at_a_node_does_not_begin_them_and_the_first_request_does(tmp_pa
         client = Client(context)
         assert client.get("/actuator/documents").json() == {"databases": {}, "tables": {}}
         assert client.get("/actuator/health").json()["status"] == "UP"
-        assert "Create the first" in client.get("/studio").text
+        assert "No databases yet" in client.get("/studio").text
         assert "/databases/{database}/docs" in str(client.get("/openapi.json").json()["paths"].keys())
         assert "document_databases" not in beans(client)
         assert context.is_late(DocumentDatabases)

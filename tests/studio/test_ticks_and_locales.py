@@ -7,8 +7,8 @@ from tests.studio.scripts import ScriptError, run_scripts
 pytestmark = pytest.mark.slow
 BUILD = """{
   const field = { name: "orders", caption: "Orders", role: "measure", type: "double", format };
-  const series = columns.map((values, at) => (
-    { name: `${at}`, path: [at], field, base: field, values, exact: values, incomplete: [], addsUp: true, color: "#000000" }));
+  const shared = { field, base: field, incomplete: [], addsUp: true, color: "#000000" };
+  const series = columns.map((values, at) => ({ ...shared, name: `${at}`, path: [at], values, exact: values }));
   const chart = { names: columns[0].map((_, at) => `${at}`), levels: [field], series, notes: [] };
   const { data, layout } = buildFigure(kind, chart, 600, 300);
   const { tickvals, ticktext } = kind === "heat" ? data[0].colorbar : layout[kind === "horizontal" ? "xaxis" : "yaxis"];

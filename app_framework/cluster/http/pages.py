@@ -12,7 +12,7 @@ from starlette.responses import Response
 from app_framework.boot import ApplicationContext
 from app_framework.cluster.http.verdict import describe_cluster, list_lost_copies, list_warnings, verdict
 from app_framework.cluster.service import ClusterService
-from app_framework.web.access import AccessCheck
+from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.pages import json_page, render_page
 from app_framework.web.studio.frame import describe_node
 from app_framework.web.studio.routes import Format
@@ -23,6 +23,7 @@ PAGE = "/studio/cluster"
 DECISIONS_SHOWN = 30
 """The number of decisions on the page. `/api/cluster/decisions` returns all that are retained."""
 
+_CHANGES = ("register", "deregister", "stop")
 _PLACES = {
     "sqlite": "SQLite on the first node",
     "jetstream": "JetStream, replicated among the voters",
@@ -45,6 +46,7 @@ def cluster_page_router(context: ApplicationContext, find: Callable[[], ClusterS
         if form == "json":
             entries = [decision.as_json() for decision in decisions]
             return json_page({**describe_node(context), **describe_cluster(view, service), "decisions": entries})
+        access = access_of(request)
         return render_page(
             TEMPLATES / "cluster.html",
             node=describe_node(context),
@@ -53,6 +55,7 @@ def cluster_page_router(context: ApplicationContext, find: Callable[[], ClusterS
             warnings=list_warnings(service),
             place=_PLACES.get(view.place, view.place),
             decisions=decisions[:DECISIONS_SHOWN],
+            changes=[change for change in _CHANGES if access.may("POST", f"/api/cluster/{change}")],
             base_url=str(request.base_url).rstrip("/"),
         )
 

@@ -160,6 +160,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
             here=databases.node,
             databases=listed,
             most=PAGE_CONFLICTS,
+            may_change=access_of(request).may("POST", "/databases"),
         )
 
     @router.get("/studio/replication")
@@ -187,6 +188,7 @@ def _add_lists(router: APIRouter, context: ApplicationContext, find: Callable[[]
             here=databases.node,
             databases=listed,
             urls=urls,
+            may_change=access_of(request).may("POST", "/databases"),
         )
 
 
@@ -416,9 +418,11 @@ def _compare_versions(
 
 
 def _describe_database(request: Request, database: DocumentDatabase) -> dict[str, object]:
-    """Return what every page about a database shows."""
+    """Return what every page about a database shows. `may` decides on the controls for a path below the database."""
+    access = access_of(request)
     return {
         "database": database.name,
+        "may": lambda method, path: access.may(method, f"/databases/{database.name}/{path}"),
         "shown_by": database.node if FORWARDED_BY in request.headers else "",
         "forwarded_by": request.headers.get(FORWARDED_BY, ""),
     }

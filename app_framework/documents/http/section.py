@@ -27,7 +27,7 @@ class DatabasesSection(StudioSection):
         known = self._databases()
         try:
             records = await known.registry.list_records() if known is not None else []
-            without = "Create the first"
+            without = "No databases yet"
         except ServiceUnavailableError:
             records = []
             without = "Unknown until this node has joined its cluster"

@@ -10,6 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext
+from app_framework.cluster.http.autoconfigure import make_cluster_finder
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.streams import Stream
 from app_framework.tables.summary import summary_of
@@ -27,6 +28,7 @@ COLOURS = 8
 def tables_page_router(context: ApplicationContext) -> APIRouter:
     """Return the route of the page."""
     router = APIRouter(include_in_schema=False)
+    find_cluster = make_cluster_finder(context)
 
     @router.get("/studio/tables")
     async def show_tables(request: Request, tables: Autowired[KeyedTables], form: Format = "html") -> Response:
@@ -36,8 +38,10 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
             record.name for record in await tables.list_records() if access.allows("GET", f"/tables/{record.name}")
         ]
         summaries = [await summary_of(tables, name) for name in visible_names]
+        view = find_cluster().view()
+        silent = [node.id for node in view.nodes if node.status != "ACTIVE" and node.id != tables.node]
         if form == "json":
-            return json_page({**describe_node(context), "tables": summaries})
+            return json_page({**describe_node(context), "tables": summaries, "silent": silent})
         node_names = sorted({node for table in summaries for node in table["nodes"]})
         colours = {name: index % COLOURS for index, name in enumerate(node_names)}
         return render_page(
@@ -46,9 +50,14 @@ def tables_page_router(context: ApplicationContext) -> APIRouter:
             here=tables.node,
             tables=summaries,
             colours=colours,
-            names=sorted({DEFAULT, *visible_names}),
+            silent=silent,
+            can_decide=not view.enabled or view.has_quorum,
+            names=[
+                name
+                for name in sorted({DEFAULT, *visible_names})
+                if access.may("POST", f"/tables/{name}/streams/UpdateStream")
+            ],
             streams=get_args(Stream),
-            may_send=access.may("POST", f"/tables/{DEFAULT}/streams/UpdateStream"),
             counted=_format_count,
             sized=_format_size,
         )

@@ -40,14 +40,15 @@ const take = (html) => {
 export const refresh = async () => {
   try {
     const address = location.origin + location.pathname + location.search;
-    const answer = await request(address, { signal: AbortSignal.timeout(PATIENCE_MS), cache: "no-store" });
+    const answer = await request(address, { signal: AbortSignal.timeout(PATIENCE_MS), cache: "no-store", isPoll: true });
     if (!answer.ok) throw new Error(`it answers ${answer.status}`);
     take(await answer.text());
     seenAt = new Date();
     say(silence, "");
   } catch (error) {
     const reason = error.message.startsWith("it answers") ? error.message : "it does not respond";
-    say(silence, `This node is not available (${reason}). What you see is from ${clock(seenAt)}; retrying automatically.`);
+    const shown = `What you see is from ${clock(seenAt)}`;
+    say(silence, reason === "it answers 401" ? `Your session has ended. ${shown}.` : `This node is not available (${reason}). ${shown}; retrying automatically.`);
   }
   say(freshness, `· ${clock(seenAt)}`);
 };

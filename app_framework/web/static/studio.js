@@ -1,8 +1,9 @@
 // Keeps the status in the head of every page true, and marks the current page in the navigation.
-import { addressOfPath, announceLogin, request } from "./request.js";
+import { addressOfPath, announceLogin, logInAgain, request } from "./request.js";
 
 const AGAIN_MS = 5000;
 const PATIENCE_MS = 4000;
+const ENDED = "Session ended";
 
 // The view of a link follows its "#", which no server sees. Redirects keep it, but the pages of a provider do not.
 const keepViewThroughLogin = () => {
@@ -38,8 +39,12 @@ const showPages = (pages) => {
 };
 
 let waiting;
-const tell = (isGood, text) => {
+const tell = (isGood, state, reasons = []) => {
   const place = document.querySelector("[data-status]");
+  const text = `${state}${reasons.length ? `: ${reasons.join("; ")}` : ""}`;
+  document.querySelector("#status-details").textContent = text;
+  document.querySelector("[data-details]").hidden = !reasons.length;
+  document.querySelector("[data-log-in]").hidden = state !== ENDED;
   if (place.textContent.trim() !== text) place.textContent = text;
   place.classList.remove("away");
   place.classList.toggle("ready", isGood);
@@ -54,26 +59,31 @@ const tellUser = (name) => {
   link.textContent = name ?? "";
 };
 
+const showStatus = ({ ready, reasons, health, troubles, user, pages }) => {
+  showPages(pages);
+  tellUser(user);
+  const isDown = health === "DOWN" || health === "OUT_OF_SERVICE";
+  const [state, why] = !ready ? ["Not ready", reasons] : isDown ? [`Health is ${health}`, troubles] : ["Ready", reasons];
+  tell(ready && !isDown, state, why);
+};
+
 const look = async () => {
-  clearTimeout(waiting);
   if (!document.hidden) {
     try {
       const ask = document.querySelector(".pages").childElementCount ? request : (path, options) => fetch(addressOfPath(path), options); // a page about an error asks for no login
-      const answer = await ask("/studio/status", { cache: "no-store", signal: AbortSignal.timeout(PATIENCE_MS) });
-      if (answer.status === 401 || answer.status === 403) {
+      const answer = await ask("/studio/status", { cache: "no-store", signal: AbortSignal.timeout(PATIENCE_MS), isPoll: true });
+      if (answer.status === 401 && ask === request) {
+        tellUser(null);
+        tell(false, ENDED);
+      } else if (answer.status === 401 || answer.status === 403) {
         document.querySelector("[data-status]").hidden = true; // this reader may not know
         return;
-      }
-      const { ready, reasons, health, troubles, user, pages } = await answer.json();
-      showPages(pages);
-      tellUser(user);
-      const isDown = health === "DOWN" || health === "OUT_OF_SERVICE";
-      const [state, why] = !ready ? ["Not ready", reasons] : isDown ? [`Health is ${health}`, troubles] : ["Ready", reasons];
-      tell(ready && !isDown, `${state}${why.length ? `: ${why.join("; ")}` : ""}`);
+      } else showStatus(await answer.json());
     } catch {
       tell(false, "No response");
     }
   }
+  clearTimeout(waiting);
   waiting = setTimeout(look, AGAIN_MS);
 };
 if (location.pathname === addressOfPath("/login/done")) announceLogin();
@@ -81,4 +91,6 @@ document.querySelector("form[data-submit]")?.submit();
 if (document.querySelector("[data-status]")) {
   look();
   document.addEventListener("visibilitychange", () => document.hidden || look());
+  addEventListener("session", look);
+  document.querySelector("[data-log-in]").addEventListener("click", logInAgain);
 }

@@ -14,7 +14,7 @@ from app_framework.boot import ApplicationContext, Status
 from app_framework.boot.management.health_service import HealthService
 from app_framework.security.sessions import Sessions
 from app_framework.web.access import AccessCheck, access_of, principal_of
-from app_framework.web.pages import TEMPLATES, json_page, redirect, render_page
+from app_framework.web.pages import TEMPLATES, json_page, keep_open_pages, redirect, render_page
 from app_framework.web.studio.frame import describe_node
 from app_framework.web.studio.section import StudioSection
 
@@ -58,7 +58,7 @@ def studio_router(context: ApplicationContext, sections: Sequence[StudioSection]
     @router.get("/studio/status")
     async def show_status(request: Request) -> Response:
         """Return whether the node is ready and healthy, its pages, and who is logged in, for the head of every page."""
-        node = describe_node(context)
+        node = keep_open_pages(describe_node(context), request)
         report = await context[HealthService].check()
         health = report.status if report is not None else Status.UNKNOWN
         principal = principal_of(request)

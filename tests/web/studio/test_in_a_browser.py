@@ -100,6 +100,30 @@ def test_the_head_of_a_page_is_not_green_while_the_health_is_down(chromium: Brow
         assert page.get_by_test_id("readiness").get_attribute("class") == "state ready"
 
 
+def test_a_long_reason_leaves_the_head_of_a_page_as_it_is(chromium: Browser) -> None:
+    from app_framework.web.autoconfigure import WebAutoConfiguration
+
+    reason = "partition 7 is on a node that is cut off from the majority; " * 4 + "start it"
+    runner = ContextRunner(auto=[WebAutoConfiguration]).properties({"server.port": 0})
+    with runner.run() as context, chromium.new_context() as visitor:
+        page = visitor.new_page()
+
+        def list_heights() -> list[float]:
+            heights = []
+            for width in (1400, 375):
+                page.set_viewport_size({"width": width, "height": 700})
+                heights.append(page.locator("header").evaluate("(head) => head.offsetHeight"))
+            return heights
+
+        page.goto(f"{context.addresses['http']}/studio")
+        usual = list_heights()
+        context.availability.readiness.refuse(reason, owner="test")
+        page.reload()
+        page.get_by_role("button", name="Details").click(timeout=10_000)
+        assert page.locator(":popover-open").inner_text() == f"Not ready: {reason}"
+        assert list_heights() == usual
+
+
 def test_the_api_documentation_works_offline(visit: Visit) -> None:
     """Every route is listed, and can be tried out under the page's own policy."""
     page = visit.open("/docs")

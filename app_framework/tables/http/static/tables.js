@@ -27,11 +27,15 @@ if (form) {
     event.preventDefault();
     say(outcome, "Working…", true);
     const fields = `"name":${JSON.stringify(name.value)}${hasValue() ? `,"value":${asJson(value.value)}` : ""}`;
+    const missing = `Table ${table.value} has no entry “${name.value}”.`;
     try {
       const address = `/tables/${encodeURIComponent(table.value)}/streams/${stream.value}`;
       const answer = await request(address, { method: "POST", body: `{${fields}}` });
       const text = await answer.text();
-      say(outcome, answer.ok ? text : JSON.parse(text).detail, answer.ok);
+      const told = JSON.parse(text);
+      if (!answer.ok) say(outcome, told.detail);
+      else if (told.name === null) say(outcome, missing); // a stream has a tuple of nulls for that
+      else say(outcome, text, true);
       await refresh();
     } catch {
       say(outcome, "The node did not respond. Check the entry before you send it again.");

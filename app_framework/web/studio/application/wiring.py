@@ -39,7 +39,21 @@ async def describe_components(visit: Visit) -> Json:
         for bean in ordered
         if _is_shown(visit, bean) and visit.matches(bean["name"], bean["type"], bean["resource"])
     ]
-    return visit.paginate(rows)
+    return {**visit.paginate(rows), "off": await _list_off(visit)}
+
+
+async def _list_off(visit: Visit) -> list[str]:
+    """Return the names of what matches the search, but is off because of a condition."""
+    if not visit.get("search") or (document := await visit.read("conditions")) is None:
+        return []
+    decisions = [*_list_decisions(document), *_list_undecided(document)]
+    return sorted(
+        decision["name"]
+        for decision in decisions
+        if not decision["on"]
+        and _is_shown(visit, decision)
+        and visit.matches(decision["name"], decision["resource"], *decision["provides"])
+    )
 
 
 def _find_component(handler: str) -> str:
@@ -84,6 +98,8 @@ async def describe_conditions(visit: Visit) -> Json:
         and visit.matches(
             decision["name"],
             decision["description"],
+            decision["resource"],
+            *decision["provides"],
             *decision["remedies"],
             *(reason["message"] for reason in decision["reasons"]),
         )
@@ -121,6 +137,7 @@ def _list_decisions(document: Json) -> Iterator[Json]:
             "parent": None if owner == name else owner,
             "description": subject["description"].replace("``", "`"),
             "resource": subject["resource"],
+            "provides": subject["provides"],
             "reasons": reasons,
             "remedies": remedies,
         }
@@ -143,7 +160,7 @@ def _list_undecided(document: Json) -> Iterator[Json]:
 
     def describe(name: str, reason: str, remedy: str) -> Json:
         explanation = {"description": "", "reasons": [{"condition": "", "message": reason}], "remedies": [remedy]}
-        return {"name": name, "on": False, "own": False, "parent": None, "resource": "", **explanation}
+        return {"name": name, "on": False, "own": False, "parent": None, "resource": "", "provides": [], **explanation}
 
     for name in unwrap_context(document)["exclusions"]:
         yield describe(name, "It is excluded", f"Remove `{name}` from `app.autoconfigure.exclude`")

@@ -15,7 +15,7 @@ import pytest
 from fastapi import APIRouter, FastAPI
 
 from app_framework import Lazy, component, scheduled
-from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse
+from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse, on_property
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired, requires
 from app_framework.web.serving.guard import PREFIX_HEADER
@@ -194,6 +194,20 @@ def test_two_thousand_components_in_one_file(
         assert (last["total"], last["page"], last["rows"][0]["resource"]) == (2001, 21, "many_parts.py:4000")
         for page in ("components", "components?name=hub", "auto-configuration"):
             assert len(client.get(f"{BASE}/{page}").content) < 100_000
+
+
+@component(on_property("mail.host"))
+class NightlyMailer:
+    """A component that is off."""
+
+
+def test_a_search_for_a_component_that_is_off_leads_to_its_condition(web: ContextRunner) -> None:
+    with connect(web.sources(NightlyMailer).properties(OPEN)) as client:
+        assert read(client, "components", search="unheard")["off"] == []
+        for search in ("NightlyMailer", "nightly_mail"):
+            text = client.get(f"{BASE}/components", params={"search": search}).text
+            (link,) = re.findall(r'Off because of a condition: nightly_mailer\.\s*<a href="([^"]+)"', text)
+            assert "mail.host" in client.get(link.replace("&amp;", "&")).text
 
 
 def test_links_keep_the_prefix_of_a_proxy(web: ContextRunner) -> None:
