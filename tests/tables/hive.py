@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from app_framework.cluster.state.links import NO_FAULTS
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents import DocumentDatabases
 from app_framework.messaging import MemoryNetwork, Messenger
@@ -36,6 +37,7 @@ class Hive:
         self.members: list[str] = []
         self.outdated: set[str] = set()
         self.starting: set[str] = set()
+        self.links = NO_FAULTS
         self.is_electing = False
         """Whether the voters of the store choose a leader. Meanwhile, no node can use the store."""
         self.nodes: dict[str, KeyedTables] = {}
@@ -78,6 +80,7 @@ class Hive:
             purgeable=self.purgeable,
             cluster=lambda: "simulated",
             known=self.store.entries,
+            links=lambda: self.links,
         )
         await tables.open()
         return tables

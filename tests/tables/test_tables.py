@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from app_framework.cluster.state.links import Links
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.errors import DatabaseWriteError
 from app_framework.tables.errors import PartitionUnavailableError, SeveralPartitionsError, UnclearOutcomeError
@@ -238,6 +239,9 @@ def test_a_node_that_is_cut_off_does_not_say_of_itself_that_it_does_not_respond(
             nodes.network.split("a", "bc")
             await asyncio.sleep(10)
             with pytest.raises(PartitionUnavailableError, match="'a', which cannot reach the other nodes that have it"):
+                await do(a, "get", key)
+            nodes.links = Links(majority=frozenset("bc"))  # it cannot know whether they have died
+            with pytest.raises(PartitionUnavailableError, match="start b or c, or use one of them if it still runs"):
                 await do(a, "get", key)
 
     simulate(main)
