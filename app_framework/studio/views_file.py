@@ -66,6 +66,12 @@ class ViewChange(RequestBody):
     overwrite: bool = Field(default=False, description="Whether it replaces any view of this name.")
 
 
+class ViewChanges(ViewChange):
+    """A change with those that belong to it, such as the dashboards whose cards follow a renamed view."""
+
+    more: list[ViewChange] = Field([], max_length=VIEWS_MAX, description="Further changes. All are made, or none.")
+
+
 class ViewsFile:
     """The views in a file. It is read for each request, so that people and other processes can change it."""
 
@@ -98,19 +104,13 @@ class ViewsFile:
             )
         self._missing_cubes = missing
 
-    def change(self, change: ViewChange, check: Callable[[Sequence[SavedView], Sequence[SavedView]], None]) -> None:
-        """Save or delete a view, durably. `check` may refuse that; it receives the views before and after it."""
+    def change(self, changes: ViewChanges, check: Callable[[Sequence[SavedView], Sequence[SavedView]], None]) -> None:
+        """Save or delete views, durably. `check` may refuse that; it receives the views before and after it."""
         with self._changing:
             before = self.read()
             views = {(view.cube, view.name): view for view in before}
-            known = views.pop((change.cube, change.name), None)
-            if not change.overwrite and (known.address if known else None) != change.before:
-                raise HTTPException(409, f"The view {change.name!r} has been saved by somebody else.")
-            if change.layout is not None:
-                if len(views) >= VIEWS_MAX:
-                    raise HTTPException(413, f"A file has at most {VIEWS_MAX} views. Delete one first.")
-                view = SavedView(cube=change.cube, name=change.name, layout=change.layout)
-                views[change.cube, change.name] = split_layout(view)
+            for change in (changes, *changes.more):
+                _apply_change(views, change)
             check(before, [*views.values()])
             try:
                 self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -119,6 +119,17 @@ class ViewsFile:
                 raise HTTPException(
                     500, f"{self._path} (studio.views-file) cannot be written: {error.strerror}"
                 ) from None
+
+
+def _apply_change(views: dict[tuple[str, str], SavedView], change: ViewChange) -> None:
+    known = views.pop((change.cube, change.name), None)
+    if not change.overwrite and (known.address if known else None) != change.before:
+        raise HTTPException(409, f"The view {change.name!r} has been saved by somebody else.")
+    if change.layout is not None:
+        if len(views) >= VIEWS_MAX:
+            raise HTTPException(413, f"A file has at most {VIEWS_MAX} views. Delete one first.")
+        view = SavedView(cube=change.cube, name=change.name, layout=change.layout)
+        views[change.cube, change.name] = split_layout(view)
 
 
 def _decode_views(content: bytes) -> list[SavedView]:

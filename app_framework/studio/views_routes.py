@@ -18,7 +18,7 @@ from app_framework.security import CubeRules
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.embed.dashboards import check_change
 from app_framework.studio.properties import StudioProperties
-from app_framework.studio.views_file import ViewChange, ViewsFile
+from app_framework.studio.views_file import ViewChanges, ViewsFile
 from app_framework.web.access import access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.request_body import JsonBody
@@ -48,13 +48,13 @@ def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[]
 
     @router.post(f"{VIEWS_PAGE}/file")
     async def change_view(
-        change: JsonBody[ViewChange],
+        change: JsonBody[ViewChanges],
         request: Request,
         properties: Autowired[StudioProperties],
         rules: Autowired[CubeRules | None],
         manager: Autowired[Manager],
     ) -> Response:
-        """Save or delete a view in the file."""
+        """Save or delete views in the file."""
         check = partial(check_change, properties, rules, manager.unrestricted())
         await asyncio.to_thread(open_file(request, "PUT").change, change, check)
         await on_change()

@@ -78,7 +78,7 @@ def test_without_document_databases_the_browser_keeps_views(tmp_path: Path, chro
         expect(page.get_by_test_id("told")).to_contain_text("is back")
         page.get_by_role("button", name="Views").click()
         expect(page.get_by_role("menuitem")).to_have_text(
-            ["Lines (this browser)", "Save this view\u2026", "Delete a view\u2026", "Dashboards"]
+            ["Lines (this browser)", "Save this view\u2026", "Rename a view\u2026", "Delete a view\u2026", "Dashboards"]
         )
 
 

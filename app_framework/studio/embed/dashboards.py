@@ -81,16 +81,26 @@ def check_change(
     """Refuse a change of the views that the next start would refuse. Faults that the file has already can be repaired.
 
     Raises:
-        HTTPException: the change adds a fault to an embedded dashboard.
+        HTTPException: the change adds a fault to an embedded dashboard, or renames a view that it shows.
     """
     for name, groups in properties.embed.dashboards.items():
         known = set(_list_faults(name, groups, before, rules, manager))
         if not any(view.cube == DASHBOARDS and view.name == name for view in (*before, *after)):
             continue  # its fault suggests similar names, which may change
-        for reason in _list_faults(name, groups, after, rules, manager):
+        for reason in (*_list_faults(name, groups, after, rules, manager), *_list_renamed_cards(name, before, after)):
             if reason not in known:
                 text = f"Customers see the dashboard {name!r} (studio.embed.dashboards), so nothing was changed."
                 raise HTTPException(400, f"{text} After this change, {reason}")
+
+
+def _list_renamed_cards(name: str, before: Sequence[SavedView], after: Sequence[SavedView]) -> Iterator[str]:
+    """Yield a reason for each card whose view loses its name. The card could follow, but not the customer's page."""
+    views = {(view.cube, view.name): view for view in before}
+    lost = views.keys() - {(view.cube, view.name) for view in after}
+    if dashboard := views.get((DASHBOARDS, name)):
+        for card in list_cards(dashboard):
+            if (card.cube, card.view) in lost:
+                yield f"its card {card.view!r} has another title, but `texts` and `onSelect` of your pages use this one."
 
 
 def _list_faults(

@@ -5,9 +5,11 @@ import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.j
 import { isNumeric } from "../pivot/model/format.js";
 import { makeSplitter } from "../pivot/model/labels.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
+import { reportFailedLoads } from "../pivot/on_demand.js";
 import { PeriodControl } from "../pivot/period/control.js";
+import { refreshOnReturn } from "../pivot/returning.js";
 import { OpenView } from "../pivot/views/open_view.js";
-import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
+import { DASHBOARDS, PRIVATE, findView, fingerprintOf, listViews } from "../pivot/views/views.js";
 import { addressOfPath } from "../request.js";
 import { drawSeriousWarnings } from "../warnings/serious.js";
 import { Card, describeDates } from "./card.js";
@@ -18,11 +20,15 @@ const node = Object.assign(JSON.parse(root.dataset.board), { name: DASHBOARDS })
 let state = BLANK;
 let cards = []; // [key, card], in the order of the state
 
-const say = (text, buttons = []) => {
+const say = (text, buttons = [], { isError = false } = {}) => {
+  one("told").classList.toggle("good", !isError);
+  one("told").setAttribute("role", isError ? "alert" : "status");
   one("told").replaceChildren(text, ...buttons.flatMap(([name, act]) => [" ", el("button", { type: "button", onclick: act }, name)]));
   one("told").hidden = !text;
 };
-const attempt = (work) => Promise.resolve().then(work).catch(({ message }) => say(message));
+const showError = (text) => say(text, [], { isError: true });
+const attempt = (work) => Promise.resolve().then(work).catch(({ message }) => showError(message));
+reportFailedLoads(showError);
 
 const cubes = new Map();
 const cubeOf = (name) => {
@@ -34,22 +40,60 @@ const listCubes = async () => {
   await Promise.all(shown.map(({ started }) => started));
   return [...new Set(shown.map(({ cube }) => cube).filter(Boolean))];
 };
-const views = listViews(node, node.cubes, say);
+let views = listViews(node, node.cubes);
+views.catch(() => {}); // the cards that need them report it
 
 const stored = new OpenView(node, {
   show: (view, base) => change({ ...readDashboard(view.layout), name: view.name, base }),
   name: (name, base) => change({ ...state, name, base }, { isStep: false }),
   say,
+  list: () => showList(),
 }, { read: readDashboard, write: (each) => writeDashboard({ ...each, name: null, base: null }) });
 const filters = new FilterBar(one("filters"), listCubes, (where) => change({ ...state, where }));
 
 // ---- the cards ------------------------------------------------------------------------------------------------------------
 
+class MissingViewError extends Error {}
+
 const findSource = async ({ cube, view: name, layout }) => {
-  const [found, view] = await Promise.all([cubeOf(cube), name === undefined ? { layout } : views.then((all) => all.find((each) => each.cube === cube && each.name === name))]);
-  if (!view) throw new Error(`The view \u201c${name}\u201d of the cube \u201c${cube}\u201d is misspelt, has been deleted, or is in somebody else\u2019s browser.`);
-  return { cube: found, view };
+  const view = name === undefined ? { layout } : findView(await views, { cube, name });
+  if (!view) throw new MissingViewError(`The view \u201c${name}\u201d of the cube \u201c${cube}\u201d has been deleted or renamed, or is in somebody else\u2019s browser.`);
+  return { cube: await cubeOf(cube), view };
 };
+
+// Reads the views again. The cards of those that have changed or come back start anew.
+const refreshViews = async () => {
+  const latest = await listViews(node, node.cubes);
+  const before = await views.catch(() => []);
+  views = Promise.resolve(latest);
+  const hasChanged = ({ cube, view: name }) => {
+    const view = findView(latest, { cube, name });
+    return view && view.layout !== findView(before, view)?.layout;
+  };
+  const outdated = cards.filter((_, at) => hasChanged(state.cards[at]));
+  for (const entry of outdated) entry[0] = null;
+  if (outdated.length) change(state, { isStep: false, keepAddress: true });
+  return latest;
+};
+
+// Shows the menu of all views. `take` gets the keys of a card that name the chosen one, and its layout.
+const chooseView = async (button, take) => {
+  const all = await refreshViews();
+  const choices = all.map((view) => {
+    const { cube, name, layout } = view;
+    // A card names its view, and that name would mean the shared one.
+    if (findView(all, view) !== view) return [`${name} (${cube}, a copy from this browser)`, () => attempt(() => take({ cube, title: name, layout }, layout))];
+    return [`${name} (${cube}${view.isShared ? "" : ", this browser"})`, () => attempt(() => take({ cube, view: name }, layout))];
+  });
+  openMenu(button, "Views", choices.length ? choices : [["Open a cube to save a view of it", () => location.assign(addressOfPath("/studio/cubes"))]]);
+};
+
+const replaceView = (card, button) => attempt(() => chooseView(button, (source) => {
+  const at = cards.findIndex(([, other]) => other === card);
+  if (at < 0) return; // its view is back
+  const { cube, view, title, layout, ...look } = state.cards[at];
+  change({ ...state, cards: state.cards.with(at, { ...source, ...look }) });
+}));
 
 const openCardMenu = (card, button) => {
   const at = cards.findIndex(([, each]) => each === card);
@@ -64,12 +108,17 @@ const openCardMenu = (card, button) => {
     ...(at > 0 ? [["Move left", moved(-1)]] : []),
     ...(at < cards.length - 1 ? [["Move right", moved(1)]] : []),
     null,
+    ["Show another view\u2026", () => replaceView(card, button)],
     ["Remove", set(state.cards.toSpliced(at, 1))],
   ]);
 };
 
 const createCard = (described) => {
-  const card = new Card(described.view ?? described.title, findSource(described), { openMenu: (button) => openCardMenu(card, button), tellAway: (isAway) => (one("away").hidden = !isAway) });
+  const source = findSource(described);
+  const card = new Card(described.view ?? described.title, source, { openMenu: (button) => openCardMenu(card, button), tellAway: (isAway) => (one("away").hidden = !isAway) });
+  source.catch((error) => {
+    if (error instanceof MissingViewError) card.note.after(el("button", { type: "button", class: "repair", "aria-haspopup": "menu", onclick: ({ target }) => replaceView(card, target) }, "Choose another view"));
+  });
   return card;
 };
 
@@ -111,10 +160,7 @@ const addFigure = async () => {
   openForm("Add a key figure", content, "Add", () => add({ cube: cube.value, title: measure.selectedOptions[0].text, as: "figure", layout: toHash({ ...EMPTY, values: [measure.value] }) }));
 };
 
-const addView = async (button) => {
-  const choices = (await views).map(({ cube, name, layout }) => [`${name} (${cube})`, () => attempt(() => add({ cube, view: name, ...(/[#&]chart=/.test(layout) ? { as: "chart" } : {}) }))]);
-  openMenu(button, "Views", choices.length ? choices : [["Open a cube to save a view of it", () => location.assign(addressOfPath("/studio/cubes"))]]);
-};
+const addView = (button) => chooseView(button, (source, layout) => add({ ...source, ...(/[#&]chart=/.test(layout) ? { as: "chart" } : {}) }));
 
 // ---- the period -----------------------------------------------------------------------------------------------------------
 
@@ -149,9 +195,10 @@ const showWarnings = async () => {
 
 const showList = async () => {
   const entries = (await stored.list()).map(({ name, layout, isShared }) => {
-    return el("li", {}, el("a", { href: writeDashboard({ ...BLANK, name }) }, el("strong", {}, name), el("span", {}, `${isShared ? "" : "In this browser \u00b7 "}${describeCards(layout)}`)));
+    return el("li", {}, el("a", { href: writeDashboard({ ...BLANK, name, base: isShared ? null : PRIVATE }) }, el("strong", {}, name), el("span", {}, `${isShared ? "" : "In this browser \u00b7 "}${describeCards(layout)}`)));
   });
-  one("saved").replaceChildren(...entries);
+  // The click that brings the reader back must find its link again.
+  if (one("saved").innerHTML !== entries.map(({ outerHTML }) => outerHTML).join("")) one("saved").replaceChildren(...entries);
   one("saved").hidden = !entries.length;
 };
 
@@ -178,17 +225,15 @@ const copyLink = async () => {
   await copyText(new URL(writeDashboard(isSaved ? { ...BLANK, name: state.name } : state), location.href).href);
   say("Link copied.");
 };
-const remove = async () => {
-  const { view } = stored;
-  change(BLANK);
-  await stored.remove(view);
-  showList();
+const listChanges = ({ view }) => {
+  if (!view || !stored.mayChange(view)) return [];
+  return [null, ["Rename this dashboard\u2026", () => attempt(() => stored.rename(view))], ["Delete this dashboard", () => attempt(() => stored.remove(view, () => change(BLANK)))]];
 };
 const acts = {
   view: addView,
   figure: addFigure,
   save: () => stored.saveAs(),
-  more: (button) => openMenu(button, "More", [["Copy link", () => attempt(copyLink)], ["Print", () => print()], ...(stored.view ? [null, ["Delete this dashboard", () => attempt(remove)]] : [])]),
+  more: (button) => openMenu(button, "More", [["Copy link", () => attempt(copyLink)], ["Print", () => print()], ...listChanges(stored)]),
 };
 document.addEventListener("click", ({ target }) => {
   const button = target.closest?.("[data-act]");
@@ -202,9 +247,11 @@ const open = async () => {
   try {
     found = readDashboard(location.hash);
     if (found.name !== null && !found.cards.length) {
-      const view = (await listViews(node, [DASHBOARDS], (text) => (problem = text))).find(({ name }) => name === found.name);
+      const all = await listViews(node, [DASHBOARDS], (text) => (problem = text));
+      const wanted = { ...found, cube: DASHBOARDS };
+      const view = findView(all, wanted) ?? findView(all, { ...wanted, name: stored.findNewName(wanted) });
       if (view) problem = "";
-      else problem ||= `There is no dashboard \u201c${found.name}\u201d, or you may not see shared dashboards.`;
+      else problem ||= `There is no dashboard \u201c${found.name}\u201d. It may have been renamed or deleted, or you may not see it.`;
       found = view ? { ...readDashboard(view.layout), name: view.name, base: fingerprintOf(view) } : BLANK;
     }
   } catch (error) {
@@ -213,8 +260,9 @@ const open = async () => {
     [found, problem] = [BLANK, `${what} cannot be read. ${error instanceof SyntaxError ? damage : error.message}`];
   }
   change(found, { keepAddress: true });
-  if (problem) say(problem);
+  if (problem) showError(problem);
   root.dataset.ready = "";
 };
 addEventListener("popstate", open);
+refreshOnReturn(() => (state.cards.length ? refreshViews() : showList()));
 open();

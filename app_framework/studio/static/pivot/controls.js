@@ -1,6 +1,7 @@
 // Everything around the pivot table that changes or exports it: the fields, the period, the tools and the menus of cells.
 import { listBranchLevels } from "./model/branches.js";
 import { request } from "../request.js";
+import { offerBranches } from "./branch_list.js";
 import { copyText, one, openMenu, rove, select } from "./dom.js";
 import { Questions } from "./drill/questions.js";
 import { entryOf } from "./model/entries.js";
@@ -147,7 +148,7 @@ export class Controls {
     onChoice("top", (top, { sort, top: before }) => ({ top: top && Number(top), sort: before !== null ? sort : sort?.by ? { ...sort, descending: true } : null }));
     onChoice("charts", (chart) => ({ chart }));
     onChoice("branch", (branch) => ({ branch }));
-    one("branch").append(...cube.branches.map((name) => new Option(`Branch: ${name}`, name)));
+    offerBranches(cube, one("branch"), () => page.renew(page.layout));
     onChoice("zone", (zone) => ({ zone }));
     one("top").append(...TOPS.map((top) => new Option(`Top ${top}`, top)));
     one("charts").append(...Object.entries(CHARTS).map(([kind, name]) => new Option(name, kind)));

@@ -1,4 +1,5 @@
 // Completes the start page with the key figures of each cube, and with the saved dashboards and views.
+import { refreshOnReturn } from "../pivot/returning.js";
 import { CubeFigures } from "./cube_figures.js";
 import { drawSaved } from "./saved.js";
 
@@ -12,4 +13,17 @@ for (const place of places) {
 }
 
 const captions = new Map(places.map((place) => [place.getAttribute("data-item"), place.getAttribute("data-caption")]));
-if (places.length) document.querySelector("aside")?.prepend(...(await drawSaved(captions)));
+let sections = [];
+const showSaved = async () => {
+  const latest = await drawSaved(captions);
+  const write = (some) => some.map(({ outerHTML }) => outerHTML).join("");
+  // The click that brings the reader back must find its link again.
+  if (!latest.length || write(latest) === write(sections)) return;
+  for (const section of sections) section.remove();
+  sections = latest;
+  document.querySelector("aside")?.prepend(...sections);
+};
+if (places.length) {
+  await showSaved();
+  refreshOnReturn(showSaved);
+}

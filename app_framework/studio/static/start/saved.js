@@ -2,19 +2,25 @@
 import { BLANK, describeCards, writeDashboard } from "../dashboards/state.js";
 import { pageOf } from "../overview/address.js";
 import { el } from "../pivot/dom.js";
-import { DASHBOARDS, fingerprintOf, listViews } from "../pivot/views/views.js";
+import { DASHBOARDS, PRIVATE, fingerprintOf, listViews } from "../pivot/views/views.js";
 import { addressOfPath, request } from "../request.js";
 
 const PAGE = "/studio/dashboards";
 
 const drawLink = (href, name, about) => el("li", {}, el("a", { href, "aria-label": name, title: about }, el("strong", {}, name), el("span", {}, about)));
 const drawList = (title, links) => el("section", { class: "saved-links", "aria-label": title }, el("h2", {}, title), el("ul", { class: "links" }, links));
-const drawDashboard = ({ name, layout }) => drawLink(addressOfPath(PAGE) + writeDashboard({ ...BLANK, name }), name, describeCards(layout));
+const markPrivate = ({ isShared }, about) => (isShared ? about : `In this browser \u00b7 ${about}`);
+
+const drawDashboard = (dashboard) => {
+  const { name, layout, isShared } = dashboard;
+  const address = addressOfPath(PAGE) + writeDashboard({ ...BLANK, name, base: isShared ? null : PRIVATE });
+  return drawLink(address, name, markPrivate(dashboard, describeCards(layout)));
+};
 
 const drawView = (view, caption) => {
   const layout = String(view.layout).replace(/^#?/, "#"); // whatever is stored, it cannot change the path
   const address = `${pageOf(view.cube)}${layout}&view=${encodeURIComponent(view.name)}&base=${fingerprintOf(view)}`;
-  return drawLink(address, view.name, caption);
+  return drawLink(address, view.name, markPrivate(view, caption));
 };
 
 // Returns the sections with what the reader may open. `captions` has those of the cubes by name.

@@ -8,7 +8,7 @@ import { listsMembers, membersOf } from "./filter.js";
 import { areRanges } from "./ranges.js";
 
 const LISTS = ["rows", "columns", "values", "all"];
-const DOCUMENTS = ["where", "only", "having", "period", "define", "styles", "sort", "toggled", "opened"];
+const DOCUMENTS = ["where", "only", "having", "period", "define", "styles", "sort", "toggled", "opened", "borrowed"];
 const NUMBERS = ["top", "depth"];
 export const CHARTS = { bar: "Bars", stacked: "Stacked bars", horizontal: "Horizontal bars", line: "Lines", area: "Areas", scatter: "Scatter plot", histogram: "Histogram", heat: "Heat map" };
 export const STYLES = { scale: "color scale", bars: "data bars" };
@@ -37,6 +37,7 @@ export const EMPTY = {
   partial: false, // whether an answer without the unavailable nodes is welcome
   view: null, // the name of the saved view that is open
   base: null, // the fingerprint of the version of this view that the layout began from
+  borrowed: {}, // what a dashboard has added to it, see views/borrowed.js
 };
 
 export class UnreadableLayoutError extends Error {}
@@ -92,7 +93,7 @@ export const fromHash = (hash) => {
 
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 const isDefinition = (body) => (body.formula === undefined ? areRanges(body) : typeof body.formula === "string" && typeof (body.format ?? "") === "string");
-const isOwnSound = ({ only, period, define, styles }) => only.every((each) => isObject(each) && Object.values(each).every(listsMembers)) && (period === null || (isObject(period) && isPeriod(period) && !period.grain)) && isObject(define) && Object.values(define).every(isDefinition) && isObject(styles) && Object.values(styles).every((each) => Object.hasOwn(STYLES, each));
+const isOwnSound = ({ only, period, define, styles, borrowed }) => isObject(borrowed) && only.every((each) => isObject(each) && Object.values(each).every(listsMembers)) && (period === null || (isObject(period) && isPeriod(period) && !period.grain)) && isObject(define) && Object.values(define).every(isDefinition) && isObject(styles) && Object.values(styles).every((each) => Object.hasOwn(STYLES, each));
 const isSound = ({ where, having, sort, toggled, opened, ...own }) => isOwnSound(own) && opened.every(Array.isArray) && isObject(where) && isObject(having) && Array.isArray(toggled) && toggled.every(Array.isArray) && (sort === null || (isObject(sort) && Array.isArray(sort.at ?? [])));
 
 // ---- changes: each returns another layout ----
