@@ -29,6 +29,8 @@ ROWS = 1_000
 WAYS = ("database", "cube", "handler", "component")
 OTHER_CHANGES = ("/backups/{kind}/{name}", "/cubes/{cube}/distribution/")
 """The routes that change everything. They are for administrators, and `test_declared_data` sends them."""
+SCENARIO_CHANGES = "POST /studio/cubes/{cube}/scenarios/{name}/changes"
+"""It refuses master to everybody, so `tests/studio/scenarios/test_rights.py` sends its attempts."""
 
 
 def draw_attempts(chance, ways, actions, master_rule, *, per_rule):
@@ -181,4 +183,4 @@ def test_no_route_that_writes_is_missing_from_the_attempts():
         for (method, path), use in declared.items()
         if use.changes and use not in of_documents and not path.startswith(OTHER_CHANGES)
     }
-    assert writing == set(ROUTES.values())
+    assert writing == {*ROUTES.values(), SCENARIO_CHANGES}
