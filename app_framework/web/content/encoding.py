@@ -208,9 +208,19 @@ def _dump_json(value: object, options: int) -> bytes:
     except TypeError:
         # orjson refuses integers of more than 64 bits. They are rare, so they are replaced only after that error.
         text = orjson.dumps(_wrap_wide_integers(value), _plain, options)
+    if not options & orjson.OPT_PASSTHROUGH_DATETIME and _SHORT_FRACTION.search(text):
+        text = orjson.dumps(_wrap_wide_integers(value), _write_in_own_zone, options | orjson.OPT_PASSTHROUGH_DATETIME)
     # orjson's bytes keep the buffer that they were written to, which is up to nine times as long. The answer cache and
     # slow clients would hold all of it.
     return bytes(memoryview(text))
+
+
+_SHORT_FRACTION = re.compile(rb':[0-9][0-9]\.[0-9]{5}"')
+"""orjson drops the leading zero from the fraction of a time of day: 10:56:19.087379 becomes 10:56:19.87379."""
+
+
+def _write_in_own_zone(value: object) -> object:
+    return value.isoformat().replace("+00:00", "Z") if isinstance(value, datetime) else _plain(value)
 
 
 def _wrap_wide_integers(value: object) -> object:
