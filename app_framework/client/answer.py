@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     import pyarrow
 
     from app_framework.client.answer_source import AnswerSource
+    from app_framework.client.arrow_cells import ArrowCells
     from app_framework.client.charts import ChartKind
 
 Row = tuple[Any, ...]
@@ -48,6 +49,7 @@ SHOWN_MAX = 20
 GROUPING = "grouping"
 """The column that marks totals in tables and data frames."""
 
+_ARROW_START = b"\xff\xff\xff\xff"
 _NUMBERS = ("int", "uint", "decimal", "double", "float")
 
 
@@ -108,6 +110,7 @@ class Rows(JsonAnswer, Sequence[Row]):
     """
 
     _accepts_marks = True  # False if the query could have asked for a partial answer, and has not
+    _cells: ArrowCells | None = None  # of a large answer
 
     def __init__(self, document: Mapping[str, Any]) -> None:
         self.cube = str(document["cube"])
@@ -117,11 +120,16 @@ class Rows(JsonAnswer, Sequence[Row]):
         )
         exact = [column.type.startswith("decimal") for column in self.columns]
         named = _row_maker(tuple(column.name for column in self.columns))
-        self.rows: tuple[Row, ...] = tuple(named(map(_cell, row, exact)) for row in document["rows"])
+        self.rows = tuple(named(map(_cell, row, exact)) for row in document["rows"])
         self.versions: Mapping[str, int] = dict(document.get("versions") or {})
         self.partial = bool(document.get("partial"))
         self.missing: Sequence[Mapping[str, Any]] = tuple(document.get("missing") or ())
         self._notices: Sequence[str] = tuple(document.get("notices") or ())
+
+    @cached_property
+    def rows(self) -> tuple[Row, ...]:
+        """The rows. Those of a large answer become Python values when they are first read."""
+        return self._take_rows(None)
 
     @property
     def note(self) -> str:
@@ -132,6 +140,23 @@ class Rows(JsonAnswer, Sequence[Row]):
     def of_json(cls, text: bytes) -> Self:
         """Parse a JSON response without losing digits of decimals."""
         return cls(json.loads(text, parse_float=Decimal))
+
+    @classmethod
+    def _of_response(cls, body: bytes) -> Self:
+        """Parse a response for which the node has chosen between JSON and Arrow."""
+        if not body.startswith(_ARROW_START):
+            return cls.of_json(body)
+        from app_framework.client.arrow_cells import read_stream
+
+        return cls._of_arrow(*read_stream(body))
+
+    @classmethod
+    def _of_arrow(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
+        """Return an answer whose cells stay in Arrow."""
+        made = cls({**document, "rows": ()})
+        del made.rows
+        made._cells = cells
+        return made
 
     @classmethod
     def _of_values(cls, document: Mapping[str, Any], rows: Iterable[Iterable[Any]]) -> Self:
@@ -190,7 +215,7 @@ class Rows(JsonAnswer, Sequence[Row]):
         Raises:
             MissingLibraryError: if pyarrow is not installed.
         """
-        return to_arrow([(column.name, column.type) for column in self.columns], self.rows, self._metadata())
+        return to_arrow([(column.name, column.type) for column in self.columns], self._list_columns(), self._metadata())
 
     def to_polars(self) -> polars.DataFrame:
         """Return the rows as a polars data frame.
@@ -221,6 +246,19 @@ class Rows(JsonAnswer, Sequence[Row]):
             exact: whether floats without a format have all their digits, and not about six.
         """
         return text_table(*self._shown(rows_max, exact=exact), width=width)
+
+    def _take_rows(self, count: int | None) -> tuple[Row, ...]:
+        """Return the first rows, or all, without converting the others."""
+        if self._cells is None:
+            return self.rows[:count]
+        columns = [self._cells.list_values(place, count) for place in range(len(self.columns))]
+        return tuple(map(_row_maker(tuple(column.name for column in self.columns)), zip(*columns, strict=True)))
+
+    def _list_columns(self) -> Sequence[Any]:
+        """Return the cells of each column of `to_arrow`."""
+        if self._cells is not None:
+            return self._cells.columns
+        return [[row[place] for row in self.rows] for place in range(len(self.columns))]
 
     def _frame(self) -> pyarrow.Table:
         """Return the table that becomes a data frame."""
@@ -255,16 +293,16 @@ class Rows(JsonAnswer, Sequence[Row]):
         """Return the headings, the cells, the indexes of number columns, and the number of omitted rows."""
         heads = [column.name for column in self.columns]
         right = {place for place, column in enumerate(self.columns) if column.role != "level" and column.is_number}
-        count = len(self) if rows_max is None else min(rows_max, len(self))
-        cells = [self._texts(index) for index in range(count)]
+        rows = self._take_rows(None if rows_max is None else max(0, rows_max))
+        cells = [self._texts(index, row) for index, row in enumerate(rows)]
         for place, column in enumerate(self.columns):
             if not exact and column.format is None and column.type in ("double", "float") and place in right:
-                for cell, text in zip(cells, float_texts([row[place] for row in self.rows[:count]]), strict=True):
+                for cell, text in zip(cells, float_texts([row[place] for row in rows]), strict=True):
                     cell[place] = text
-        return heads, cells, right, len(self) - count
+        return heads, cells, right, len(self) - len(rows)
 
-    def _texts(self, index: int) -> list[str]:
-        return [column.text(value) for column, value in zip(self.columns, self.rows[index], strict=True)]
+    def _texts(self, index: int, row: Row) -> list[str]:
+        return [column.text(value) for column, value in zip(self.columns, row, strict=True)]
 
     def __getitem__(self, index: Any) -> Any:
         """Return a row by its number, or the values of a column by its name."""
@@ -275,7 +313,7 @@ class Rows(JsonAnswer, Sequence[Row]):
             hint = did_you_mean(near_matches(index, known)) or f"There are {', '.join(known)}"
             raise KeyError(f"no column {index!r}. {hint}")
         place = known.index(index)
-        return [row[place] for row in self.rows]
+        return [row[place] for row in self.rows] if self._cells is None else self._cells.list_values(place)
 
     if not TYPE_CHECKING:
 
@@ -289,7 +327,12 @@ class Rows(JsonAnswer, Sequence[Row]):
         return self._frame().__arrow_c_stream__(requested_schema)
 
     def __len__(self) -> int:
-        return len(self.rows)
+        return len(self.rows if self._cells is None else self._cells)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Give copies Python values, because their process may lack pyarrow, and no connection to the node."""
+        state = {name: value for name, value in vars(self).items() if name not in ("_cells", "_source")}
+        return {**state, "rows": self.rows}
 
     def __iter__(self) -> Iterator[Row]:
         return iter(self.rows)
@@ -324,6 +367,12 @@ class Answer(Rows):
         self.hints: Sequence[str] = tuple(document.get("hints") or ())
         self.elapsed_ms = float(document.get("elapsed_ms") or 0.0)
 
+    @classmethod
+    def _of_arrow(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
+        made = super()._of_arrow(document, cells)
+        made.grouping = cells.list_grouping()
+        return made
+
     def to_arrow(self) -> pyarrow.Table:
         """Return the answer as an Arrow table. Its last column is ``grouping``.
 
@@ -331,9 +380,9 @@ class Answer(Rows):
             MissingLibraryError: if pyarrow is not installed.
         """
         columns = [*((column.name, column.type) for column in self.columns), (GROUPING, "int64")]
-        rows = [(*row, bits) for row, bits in zip(self.rows, self.grouping, strict=True)]
+        cells = [*self._list_columns(), [*self.grouping]] if self._cells is None else self._cells.columns
         hints = {"hints": json.dumps(self.hints)} if self.hints else {}
-        return to_arrow(columns, rows, {**self._metadata(), "partial": json.dumps(self.partial), **hints})
+        return to_arrow(columns, cells, {**self._metadata(), "partial": json.dumps(self.partial), **hints})
 
     def to_pandas(self, *, index: bool = False, exact: bool = False) -> pandas.DataFrame:
         """Return the answer as a pandas data frame. With totals, its last column is ``grouping``.
@@ -419,6 +468,8 @@ class Answer(Rows):
         across = sum(1 << self._levels.index(name) for name in {*columns})
         known = {*self.grouping}
         crossed = {row & ~across | column & across for row, column in product(known, known)}
+        if crossed <= known:
+            return self
         whole = copy(self)
         for bits in sorted(crossed - known):
             grouped = [at for at in range(len(self._levels)) if not bits >> at & 1]
@@ -440,21 +491,17 @@ class Answer(Rows):
         optional = _drop_empty(periods=self.periods, hints=self.hints, leftOut=self.left_out)
         return {**super()._to_document(), "grouping": self.grouping, "elapsed_ms": self.elapsed_ms, **optional}
 
-    def __getstate__(self) -> dict[str, Any]:
-        """Leave out the connection to the node."""
-        return {name: value for name, value in vars(self).items() if name != "_source"}
-
     def _frame(self) -> pyarrow.Table:
         """Return the table of a data frame. Without totals, it does not need the column that marks them."""
         table = super()._frame()
         return table if any(self.grouping) else table.remove_column(table.num_columns - 1)
 
-    def _texts(self, index: int) -> list[str]:
+    def _texts(self, index: int, row: Row) -> list[str]:
         bits = self.grouping[index] if index < len(self.grouping) else 0
-        return [ROLLED_UP if bits >> i & 1 else text for i, text in enumerate(super()._texts(index))]
+        return [ROLLED_UP if bits >> i & 1 else text for i, text in enumerate(super()._texts(index, row))]
 
     def __repr__(self) -> str:
-        return super().__repr__() + ("\nNo rows match the filters." if self.columns and not self.rows else "")
+        return super().__repr__() + ("\nNo rows match the filters." if self.columns and not len(self) else "")
 
 
 class CellRows(Rows):

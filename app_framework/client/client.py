@@ -18,7 +18,7 @@ import httpx
 
 from app_framework._internal.system.authorities import LazyWebContext
 from app_framework._internal.text.json_values import exact_number
-from app_framework.client.access.cubes import ARROW
+from app_framework.client.access.cubes import ARROW, choose_media_type
 from app_framework.client.access.http_cubes import HttpCubeAccess
 from app_framework.client.access.http_tables import HttpTableAccess
 from app_framework.client.address import Address, authorization_of, header_of
@@ -200,7 +200,7 @@ class Client:
         query = {"sql": statement, "parameters": list(parameters), "lenient": lenient}
         query |= {} if time_zone is None else {"time-zone": time_zone}
         query |= {"partial": True} if partial else {}
-        return Rows.of_json(self.post("/sql", query, replaces=True))
+        return Rows._of_response(self.post("/sql", query, replaces=True, accept=choose_media_type()))
 
     def get_federated_nodes(self) -> list[dict[str, Any]]:
         """Return the membership documents: ``_id``, ``url``, ``role``, ``status``, ``tag``, ``type``, ``epoch``."""

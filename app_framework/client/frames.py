@@ -10,6 +10,7 @@ import re
 import sys
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
 from graphlib import CycleError, TopologicalSorter
@@ -33,6 +34,7 @@ FLOAT_DIGITS = 15
 """The digits of a decimal number that a float always keeps."""
 
 _DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
+_OFFSET_WITH_MINUTES = re.compile(r"[+-]\d\d:(?!00)\d\d")
 _ARROW_NAMES = {
     "boolean": "bool", "date": "date32", "time": "time64[us]", "timestamp": "timestamp[us]", "uuid": "string",
 }  # fmt: skip
@@ -45,14 +47,12 @@ _READ: Mapping[str, Callable[[str], object]] = {
 """Types whose values are texts in JSON."""
 
 
-def to_arrow(
-    columns: Sequence[tuple[str, str]], rows: Sequence[Sequence[Any]], metadata: Mapping[str, str]
-) -> pyarrow.Table:
-    """Return rows as an Arrow table.
+def to_arrow(columns: Sequence[tuple[str, str]], cells: Sequence[Any], metadata: Mapping[str, str]) -> pyarrow.Table:
+    """Return columns as an Arrow table.
 
     Args:
         columns: name and type of each column, as in an answer.
-        rows: the values from the JSON.
+        cells: for each column, a list of the values from the JSON, or an array of Arrow.
         metadata: the metadata of the schema.
 
     Raises:
@@ -61,8 +61,8 @@ def to_arrow(
     arrow = _import_library("pyarrow", "Arrow tables")
     fields = [arrow.field(name, _choose_arrow_type(arrow, kind)) for name, kind in columns]
     arrays = [
-        arrow.array([_value(kind, row[place]) for row in rows], field.type)
-        for place, ((_, kind), field) in enumerate(zip(columns, fields, strict=True))
+        arrow.array(_read_times(kind, values), field.type) if isinstance(values, list) else values
+        for (_, kind), field, values in zip(columns, fields, cells, strict=True)
     ]
     table: pyarrow.Table = arrow.table(arrays, schema=arrow.schema(fields, metadata=dict(metadata)))
     return table
@@ -96,6 +96,10 @@ def to_polars(table: pyarrow.Table) -> polars.DataFrame:
     Raises:
         MissingLibraryError: if polars is not installed.
     """
+    arrow = _import_library("pyarrow", "Arrow tables")
+    for place, field in enumerate(table.schema):
+        if _OFFSET_WITH_MINUTES.fullmatch(getattr(field.type, "tz", None) or ""):  # polars refuses such a zone
+            table = table.set_column(place, field.name, table.column(place).cast(arrow.timestamp("us", "UTC")))
     frame: polars.DataFrame = _import_library("polars", "polars frames").from_arrow(table)
     return frame
 
@@ -121,7 +125,7 @@ def to_pandas(table: pyarrow.Table, levels: int, *, exact: bool) -> pandas.DataF
     frame = _convert_decimals(table, levels).to_pandas(date_as_object=False)
     for place, field in enumerate(table.schema):
         if place < levels and arrow.types.is_integer(field.type) and table.column(place).null_count:
-            frame[field.name] = library.array(table.column(place).to_pylist(), dtype="Int64")
+            frame[field.name] = _convert_integers(library, arrow, table.column(place))
     return frame
 
 
@@ -246,6 +250,14 @@ def _convert_decimals(table: pyarrow.Table, levels: int) -> pyarrow.Table:
     return table
 
 
+def _convert_integers(pandas: Any, arrow: Any, members: pyarrow.ChunkedArray) -> Any:
+    """Return integers of which some are missing as an array of pandas, which is unsigned only if it has to be."""
+    types = {arrow.int64(): pandas.Int64Dtype(), arrow.uint64(): pandas.UInt64Dtype()}
+    with suppress(arrow.ArrowInvalid):
+        members = members.cast(arrow.int64())
+    return members.to_pandas(types_mapper=types.get).array
+
+
 def warn_of_hints(hints: Iterable[str]) -> None:
     """Issue a warning for each hint. Their first word lets a filter tell them from warnings about missing data."""
     for hint in hints:
@@ -279,6 +291,6 @@ def _choose_arrow_type(arrow: Any, kind: str) -> Any:
     return arrow.type_for_alias(_ARROW_NAMES.get(kind, kind))
 
 
-def _value(kind: str, value: Any) -> Any:
+def _read_times(kind: str, values: list[Any]) -> list[Any]:
     read = _READ.get("timestamp[UTC]" if kind.startswith("timestamp[") else kind)
-    return read(value) if read is not None and isinstance(value, str) else value
+    return values if read is None else [read(value) if isinstance(value, str) else value for value in values]

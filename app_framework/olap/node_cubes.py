@@ -34,6 +34,7 @@ from app_framework.client.cubes import Cubes
 from app_framework.client.description import Document
 from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
+from app_framework.database.engine.result_size import PYTHON_ROWS_MAX
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem
 from app_framework.olap.freshness import catch_up, list_result_warnings
@@ -45,13 +46,15 @@ if TYPE_CHECKING:
     from app_framework.database.model.changes import Change
     from app_framework.olap.cellset import CellSet
     from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
-    from app_framework.olap.execution.drillthrough import RowSet
+    from app_framework.olap.execution.arrow import ArrowCellSet
+    from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
     from app_framework.olap.interfaces import CubeRequest
     from app_framework.olap.manager import Manager
     from app_framework.security.principal import Principal
 
 _logger = logging.getLogger("app_framework.olap.following")
 T = TypeVar("T")
+R = TypeVar("R", Answer, CellRows)
 ROWS_IN_LOOP_MAX = 20_000
 """Longer results are converted in a thread, so that the node serves other requests meanwhile."""
 
@@ -145,7 +148,19 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def query(self, cube: str, query: Document, /) -> Answer:
         """Run a query."""
-        return await _convert_cells(await self._manager.query(cube, self._manager.read(cube, query)))
+        from app_framework.olap.execution.arrow import is_bulk
+
+        cells = await self._query_in_bulk(cube, query)
+        if is_bulk(cells):
+            return await asyncio.to_thread(_convert_in_bulk, Answer, _describe_cells(cells), cells)
+        return await _convert_cells(cells)
+
+    async def _query_in_bulk(self, cube: str, query: object) -> CellSet:
+        from app_framework.olap.execution.fetching import query_in_bulk
+
+        manager = self._manager
+        parsed = manager.read(cube, query)
+        return await query_in_bulk(manager._route_query(cube, parsed), parsed)
 
     @in_node
     async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
@@ -172,7 +187,10 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
         """Read the rows that a cell counts."""
-        with await self._manager.drillthrough(cube, self._manager.read_drillthrough(cube, cell)) as rows:
+        wanted = self._manager.read_drillthrough(cube, cell)
+        with await self._manager.drillthrough(cube, wanted) as rows:
+            if _has_many_rows(rows, wanted):
+                return await asyncio.to_thread(_convert_in_bulk, CellRows, to_json_value(rows.head(), Decimal), rows)
             return await asyncio.to_thread(_convert_row_set, rows)
 
     async def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
@@ -193,17 +211,19 @@ class NodeCubeAccess(CubeAccess):
             return _write_json(await manager.explain(cube, manager.read(cube, query))), ""
         plain, captions = split_captions(query, accept)
         if endpoint == "drillthrough":
-            with caption_rows(
-                await manager.drillthrough(cube, manager.read_drillthrough(cube, plain)), captions
-            ) as rows:
-                body = await asyncio.to_thread(_encode_rows, rows, accept)
+            wanted = manager.read_drillthrough(cube, plain)
+            with caption_rows(await manager.drillthrough(cube, wanted), captions) as rows:
+                body = await asyncio.to_thread(_encode_rows, rows, accept, is_bulk=_has_many_rows(rows, wanted))
                 missing = rows.missing
         elif accept == ARROW:
             with closing(await manager.query_stream(cube, manager.read(cube, plain))) as stream:
                 body = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream))
                 missing = stream.missing
         else:
-            cells = caption_cells(await manager.query(cube, manager.read(cube, plain)), captions)
+            if accept == CSV:
+                cells = caption_cells(await self._query_in_bulk(cube, plain), captions)
+            else:
+                cells = caption_cells(await manager.query(cube, manager.read(cube, plain)), captions)
             body = await asyncio.to_thread(_encode_cells, cells, accept)
             missing = cells.missing
         return body, missing_text(to_json_value(missing)) if missing and accept != JSON else ""
@@ -363,10 +383,31 @@ class Followers:
 
 def to_answer(cells: CellSet) -> Answer:
     """Return cells as the result that a client reads from their JSON."""
-    document = cells.to_dict()
+    document = {**_describe_cells(cells), "grouping": cells.grouping}
+    return Answer._of_values(document, _convert_rows(cells.rows, [column.type for column in cells.columns]))
+
+
+def _describe_cells(cells: CellSet) -> dict[str, object]:
+    """Return the document of a result without its rows."""
+    document = cells._build_document()
     if cells.partial:
         document["missing"] = to_json_value(cells.missing, Decimal)
-    return Answer._of_values(document, _convert_rows(cells.rows, [column.type for column in cells.columns]))
+    return document
+
+
+def _has_many_rows(rows: RowSet, wanted: Drillthrough) -> bool:
+    from app_framework.olap.execution.drillthrough import count_page
+
+    return count_page(rows.count, wanted.offset, wanted.limit) > PYTHON_ROWS_MAX
+
+
+def _convert_in_bulk(kind: type[R], document: Document, result: ArrowCellSet | RowSet) -> R:
+    """Return a large result whose cells stay in Arrow."""
+    from app_framework.client.arrow_cells import ArrowCells
+    from app_framework.olap.execution import arrow
+
+    table = arrow.copy_table(result)
+    return kind._of_arrow(document, ArrowCells(table, arrow.list_zones(table.schema)))
 
 
 async def _convert_cells(cells: CellSet) -> Answer:
@@ -400,14 +441,18 @@ def _convert_rows(rows: Sequence[Sequence[Any]], types: Sequence[str]) -> Iterab
 
 
 def _encode_cells(cells: CellSet, media_type: str) -> bytes:
+    from app_framework.olap.execution import arrow
+
     if media_type == XLSX:
         from app_framework.olap.http.workbook import workbook_of
 
         return workbook_of(cells)
-    return cells.to_csv().encode() if media_type == CSV else _write_json(cells.to_dict())
+    if media_type == JSON:
+        return _write_json(cells.to_dict())
+    return "".join(arrow.bulk_csv_pieces(cells) if arrow.is_bulk(cells) else cells.csv_pieces()).encode()
 
 
-def _encode_rows(rows: RowSet, media_type: str) -> bytes:
+def _encode_rows(rows: RowSet, media_type: str, *, is_bulk: bool) -> bytes:
     from app_framework.olap.execution import arrow
 
     if media_type == XLSX:
@@ -416,7 +461,9 @@ def _encode_rows(rows: RowSet, media_type: str) -> bytes:
         return workbook_of_rows(rows)
     if media_type == JSON:
         return _write_json({**rows.head(), "rows": [*rows]})
-    return "".join(rows.csv_pieces()).encode() if media_type == CSV else b"".join(arrow.row_pieces(rows))
+    if media_type == ARROW:
+        return b"".join(arrow.row_pieces(rows))
+    return "".join(arrow.bulk_csv_pieces(rows) if is_bulk else rows.csv_pieces()).encode()
 
 
 def _write_json(document: object) -> bytes:

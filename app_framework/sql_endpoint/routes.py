@@ -83,7 +83,7 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
             rows = await while_connected(request, _run_statement(statements, asked))
         finally:
             statements.close()
-        response = await rows_response(rows, media_type, "answer")
+        response = await rows_response(rows, rows.count, media_type, "answer")
         if rows._hints:
             response.headers["X-Notices"] = json.dumps(rows._hints)
         return response

@@ -5,6 +5,8 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
+from functools import cache
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from app_framework.client.access.modes import Access
@@ -18,7 +20,15 @@ if TYPE_CHECKING:
     from app_framework.client.errors import ProblemError
 
 ARROW = "application/vnd.apache.arrow.stream"
+JSON_OR_ARROW = "application/json; large=arrow"
+"""The media type with which a client lets the node send a large result as Arrow. Older nodes ignore the parameter."""
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
+
+
+@cache
+def choose_media_type() -> str | None:
+    """Return the media type in which this process best reads answers of any size, None for plain JSON."""
+    return JSON_OR_ARROW if find_spec("pyarrow") else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from app_framework._internal.text.format import seconds_of
-from app_framework.client.access.cubes import ARROW, CubeAccess, FollowEvent
+from app_framework.client.access.cubes import ARROW, CubeAccess, FollowEvent, choose_media_type
 from app_framework.client.access.http_stream import AnswerStream
 from app_framework.client.access.modes import over_http
 from app_framework.client.answer import Answer, CellRows
@@ -53,7 +53,7 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def query(self, cube: str, query: Document, /) -> Answer:
         """Send a query."""
-        return Answer.of_json(self._post(cube, "query", query, None)[0])
+        return Answer._of_response(self._post(cube, "query", query, choose_media_type())[0])
 
     @over_http
     def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
@@ -71,7 +71,7 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
         """Send a drillthrough."""
-        return CellRows.of_json(self._post(cube, "drillthrough", cell, None)[0])
+        return CellRows._of_response(self._post(cube, "drillthrough", cell, choose_media_type())[0])
 
     @over_http
     def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:

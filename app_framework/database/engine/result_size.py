@@ -9,6 +9,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import chain
 from json.encoder import encode_basestring
 from typing import TYPE_CHECKING, TypeVar
+from uuid import UUID
 
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT
 from app_framework.database.errors import ResponseTooLargeError
@@ -22,6 +23,8 @@ Piece = TypeVar("Piece", bytes, str)
 
 FETCHED_AT_ONCE = 4_096
 """The number of rows that are converted to Python values at a time, which takes about five milliseconds."""
+PYTHON_ROWS_MAX = 2_048
+"""The number of rows above which Arrow is quicker than Python values, for readers that can use both."""
 ROWS_AT_ONCE = 128
 """The number of rows that are taken from the engine between two checks. Each may have a hundred kilobytes."""
 PIECE_BYTES = 8_000_000
@@ -132,6 +135,20 @@ def read_table(reader: pa.RecordBatchReader, rows_each: int, limit: int) -> pa.T
     import pyarrow as pa
 
     return pa.Table.from_batches([*join_batches(reader, rows_each, limit)], reader.schema)
+
+
+def prepend_rows(rows: Sequence[Row], table: pa.Table) -> pa.Table | None:
+    """Return a table after its first rows, which were fetched as Python values; None if Arrow cannot read these."""
+    import pyarrow as pa
+
+    arrays = []
+    for values, field in zip(zip(*rows, strict=True), table.schema, strict=True):
+        plain = [value and str(value) for value in values] if UUID in map(type, values) else values
+        try:
+            arrays.append(pa.array(plain, field.type))
+        except (pa.ArrowException, OverflowError):  # a date beyond Python's calendar has become a text
+            return None
+    return pa.concat_tables([pa.table(arrays, schema=table.schema), table])
 
 
 def _measure_batch(batch: pa.RecordBatch) -> int:

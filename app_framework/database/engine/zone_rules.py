@@ -87,16 +87,28 @@ def load_zone(name: str) -> tzinfo:
         return cast("tzinfo", datetime.fromisoformat(f"2000-01-01T00:00{name}").tzinfo)
     if name == "UTC":
         return ZoneInfo(name)
+    with suppress(ZoneInfoNotFoundError):
+        zone = ZoneInfo(name)
+        if _has_rules(zone, *_read_rules(name)):
+            return zone
+    return _EngineZone.from_file(io.BytesIO(write_zone_file(name)), key=name)
+
+
+@cache
+def write_zone_file(name: str) -> bytes:
+    """Return DuckDB's rules of a named zone as a file that `ZoneInfo` reads."""
+    return _write_tzif(*_read_rules(name))
+
+
+@cache
+def _read_rules(name: str) -> tuple[int, Sequence[_Transition]]:
+    """Return the first offset of a zone, and its changes."""
     from app_framework.database.engine.duckdb import MEMORY, Engine
 
     with closing(Engine(MEMORY, threads=1)) as engine, closing(engine.cursor()) as cursor, cursor.in_time_zone(name):
         first_offset_s = cursor.count(f"SELECT timezone(to_timestamp({_FIRST_S}))")
         transitions = [_Transition(*cast("tuple[int, int, int]", row)) for row in cursor.rows(_TRANSITIONS)]
-    with suppress(ZoneInfoNotFoundError):
-        zone = ZoneInfo(name)
-        if _has_rules(zone, first_offset_s, transitions):
-            return zone
-    return _EngineZone.from_file(io.BytesIO(_write_tzif(first_offset_s, transitions)), key=name)
+    return first_offset_s, transitions
 
 
 def _has_rules(zone: tzinfo, first_offset_s: int, transitions: Sequence[_Transition]) -> bool:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
 
-_AWAITED = ("query", "query_arrow", "query_stream", "drillthrough")
+_AWAITED = ("query", "_query_in_bulk", "query_arrow", "query_stream", "drillthrough")
 
 
 class CopiedCube(CubeProxy):

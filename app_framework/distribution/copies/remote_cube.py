@@ -46,6 +46,7 @@ class RemoteCube:
         return cells
 
     query_arrow = query
+    _query_in_bulk = query
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow."""

@@ -11,11 +11,11 @@ if TYPE_CHECKING:
 
 READS: Mapping[str, str | None] = {
     **dict.fromkeys(("query", "query_arrow", "query_stream", "query_sync", "explain", "explain_sync"), "query"),
-    **dict.fromkeys(("check", "plan", "tables", "untouched", "versions"), "query"),
+    **dict.fromkeys(("_query_in_bulk", "check", "plan", "tables", "untouched", "versions"), "query"),
     **dict.fromkeys(("drillthrough", "drillthrough_sync", "check_drillthrough"), "drillthrough"),
     "members": None,
 }
-"""The public methods whose results depend on the rows of a branch, each with the parameter that takes the request."""
+"""The methods whose results depend on the rows of a branch, each with the parameter that takes the request."""
 
 
 class CubeProxy:

@@ -83,7 +83,9 @@ def _parse(part: str) -> tuple[str, float]:
             with suppress(ValueError):
                 quality = min(max(float(value), 0.0), 1.0)
         elif name in ("numbers", "formulas") and value.strip('"') == "text":
-            media_range += f"; {name}=text"  # the only parameters that change a response
+            media_range += f"; {name}=text"  # the only parameters that change a response, with the next one
+        elif name == "large" and value.strip('"') == "arrow":
+            media_range += "; large=arrow"
     return media_range, quality
 
 

@@ -28,7 +28,7 @@ def list_kinds(base=FrameworkCube):
 
 
 def list_methods(kind):
-    return {name for name, _ in inspect.getmembers(kind, callable) if not name.startswith("_")}
+    return {name for name, _ in inspect.getmembers(kind, callable) if name in READS or not name.startswith("_")}
 
 
 KINDS = [Queryable, RemoteCube, CopiedCube, *list_kinds()]

@@ -16,6 +16,7 @@ from operator import itemgetter
 import pyarrow as pa
 from python_calamine import CalamineWorkbook
 
+from app_framework.client import arrow_cells
 from app_framework.client.errors import AnswerWarning
 from app_framework.errors import UserError
 from app_framework.mcp.tools import TOOLS
@@ -96,6 +97,15 @@ def read_arrow(content):
     return read_table(pa.ipc.open_stream(content).read_all())
 
 
+def read_json_or_arrow(response):
+    if response.headers["Content-Type"] != routes.ARROW:
+        return read_document(response.json())
+    document, cells = arrow_cells.read_stream(response.content)
+    rows = [*zip(*map(cells.list_values, range(len(document["columns"]))), strict=True)]
+    grouping = {"grouping": [*cells.list_grouping()]} if "grouping" in document else {}
+    return read_document({**document, "rows": rows, **grouping})
+
+
 def restore_nulls(rows):
     return [[None if each in ("", "N/A", "(all)") else each for each in row] for row in rows]
 
@@ -116,6 +126,7 @@ def read_workbook(content):
 DECODERS = {
     routes.JSON: lambda response: read_document(response.json()),
     routes.JSON_TEXTS: lambda response: read_document(response.json()),
+    routes.JSON_OR_ARROW: read_json_or_arrow,
     routes.ARROW: lambda response: read_arrow(response.content),
     routes.CSV: read_csv,
     routes.SPREADSHEET_CSV: read_csv,

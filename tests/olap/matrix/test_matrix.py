@@ -13,8 +13,11 @@ import pytest
 
 import app_framework
 from app_framework.client.async_cubes import AsyncCube, AsyncCubes
+from app_framework.database.engine import duckdb
 from app_framework.mcp.tools import TOOLS
-from app_framework.olap import CubeQuery, Drillthrough, Queryable
+from app_framework.olap import CubeQuery, Drillthrough, Queryable, node_cubes
+from app_framework.olap.execution import arrow
+from app_framework.olap.http import routes
 from app_framework.olap.http.routes import ChangeBody, router
 from app_framework.testing import GoldenFiles
 from app_framework.verify.http.routes import router as proof_router
@@ -35,10 +38,10 @@ SHOWS_REFUSALS = {"local": "any", "query_cube": "query cube", "postgresql": "eng
 """The kinds that get the examples of the listed refusals, each with its family."""
 
 
-def check_kind(name, shop, questions, *, step=1):
+def check_kind(name, shop, questions, *, step=1, only=""):
     """Ask each query through all outputs, or through every `step`th one, so that the outputs take turns."""
     comparison = Comparison(KINDS[name].family)
-    names = [name for name, output in OUTPUTS.items() if output.shape in FIELDS]
+    names = [name for name, output in OUTPUTS.items() if output.shape in FIELDS and re.search(only, name)]
     turns = cycle(names[at::step] for at in range(step))
     with KINDS[name].start(shop) as subject:
         if name in SHOWS_REFUSALS:
@@ -65,6 +68,14 @@ def check_kind(name, shop, questions, *, step=1):
 )
 def test_each_output_has_the_rows_of_the_local_cube(kind, tmp_path):
     check_kind(kind, Shop(tmp_path, 0), cover_fields(0), step=3)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", sample(1, ["restricted", "placed", "local", "branch_level", "copy_of_another_node"]))
+def test_large_results_have_the_same_rows_hints_and_warnings(kind, tmp_path, monkeypatch):
+    for module in (duckdb, arrow, routes, node_cubes):
+        monkeypatch.setattr(module, "PYTHON_ROWS_MAX", 1)
+    check_kind(kind, Shop(tmp_path, 0), cover_fields(0), only=r"large=arrow|text/csv$|AsyncCube.(query|drillthrough)$")
 
 
 @pytest.mark.acceptance

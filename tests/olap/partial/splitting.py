@@ -73,7 +73,7 @@ class SplitCube:
         tables = tuple(zip(*(answer.tables for answer in answers), strict=True))
         everything = frozenset(level.full_name for level in self.whole.model.levels)
         part = ApplicationPart("app", everything, frozenset(self.whole.model.measures), tables)
-        assert await self.merger.cells_arrow(asked, [part], query) == await self.whole.query_arrow(query)
+        assert await self.merger.cells(asked, [part], query, "arrow") == await self.whole.query_arrow(query)
         return await self.merger.cells(asked, [part], query)
 
     def _first(self, level: Level) -> object:
