@@ -44,9 +44,6 @@ class MemoryPeers(PeerClient):
         )
         return answer
 
-    async def read_version(self, url: str) -> str:
-        return self._world.shown_versions.get(url, "")
-
     async def close(self) -> None:
         """Nothing is kept open."""
 
@@ -63,8 +60,6 @@ class World:
         self.stopped: set[str] = set()
         self.failed: set[str] = set()
         self.opening: set[str] = set()
-        self.shown_versions: dict[str, str] = {}
-        """The versions at `/api/cluster`, by URL."""
 
     def url(self, node: str) -> str:
         """Return where a node is reached."""

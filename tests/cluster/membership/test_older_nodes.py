@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 from unittest import mock
 
 import pytest
@@ -14,7 +15,7 @@ import pytest
 from app_framework import __version__
 from app_framework.cluster.errors import OlderNodeError
 from app_framework.cluster.membership.agent import ClusterAgent
-from app_framework.cluster.membership.older_nodes import OlderNodeWatch, listen_for_older_nodes
+from app_framework.cluster.membership.older_nodes import OlderNodeWatch
 from app_framework.cluster.membership.releases import HEADER, OLDEST_PEER, MemberReleases
 from app_framework.cluster.membership.session import ClusterSession
 from app_framework.cluster.state.timings import ClusterRules
@@ -26,38 +27,20 @@ STEPS = "Upgrade the cluster node by node, one release at a time, or stop all no
 PREVIOUS = f"{OLDEST_PEER}.0"
 
 
-@pytest.fixture(autouse=True)
-def _earlier_releases(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the nodes from `start_earlier` send what those up to 0.6 send, and refuse nobody."""
-
-    async def listen(*arguments: Any, **options: Any) -> None:
-        if not any(each.identity.uid == arguments[1].uid for each in EarlierAgent.running):
-            await listen_for_older_nodes(*arguments, **options)
-
-    monkeypatch.setattr(EarlierAgent, "running", [])
-    monkeypatch.setattr("app_framework.cluster.membership.agent.listen_for_older_nodes", listen)
-
-
 class EarlierAgent(ClusterAgent):
-    """A node that names its version only in its heartbeats."""
+    """A node that names another version, and refuses nobody."""
 
-    running: ClassVar[list[EarlierAgent]] = []
     version = ""
-
-    async def open(self) -> None:
-        self.running.append(self)
-        await super().open()
-
-    async def close(self) -> None:
-        self.running.remove(self)
-        await super().close()
 
     async def peer_call(self, door: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
         answer = await super().peer_call(door, body, near=near)
-        return {name: value for name, value in answer.items() if name != "version"}
+        return {**answer, "version": self.version} if "version" in answer else answer
 
     async def _check_peer(self, url: str) -> None:
         pass
+
+    async def _resume(self, running) -> None:
+        await super()._resume([replace(greeting, version=__version__) for greeting in running])
 
     async def _begin_session(self, *arguments: Any) -> None:
         version = self.version
@@ -65,7 +48,7 @@ class EarlierAgent(ClusterAgent):
         class Releases(MemberReleases):
             def headers(self) -> dict[str, str]:
                 sent = json.dumps({"version": version, "features": [], "others": {}})
-                return {} if version == "0.1" else {HEADER: sent}
+                return {HEADER: sent}
 
         class Session(ClusterSession):
             def __init__(self, *given: Any, **options: Any) -> None:
@@ -80,15 +63,13 @@ class EarlierAgent(ClusterAgent):
             await super()._begin_session(*arguments)
 
 
-async def start_earlier(nodes: World, version: str, node: str, *peers: str, shows_it: bool = False) -> ClusterAgent:
-    """Start a node of an earlier release. Unless it `shows_it`, a login hides the version at `/api/cluster`."""
-    nodes.shown_versions[nodes.url(node)] = version if shows_it else ""
+async def start_earlier(nodes: World, version: str, node: str, *peers: str) -> ClusterAgent:
     return await nodes.start(node, *peers, agent_class=type("Agent", (EarlierAgent,), {"version": version}))
 
 
-async def start_earlier_trio(nodes: World, version: str, *, shows_it: bool = False) -> None:
+async def start_earlier_trio(nodes: World, version: str) -> None:
     for node, *peers in ("a", "ba", "ca"):
-        await start_earlier(nodes, version, node, *peers, shows_it=shows_it)
+        await start_earlier(nodes, version, node, *peers)
     await nodes.until(lambda: nodes.agree(3) and nodes.voting() == 3)
 
 
@@ -102,20 +83,20 @@ def test_the_oldest_peer_is_the_previous_release() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "shows_it"), [("0.10.0", True), ("0.10.0", False), ("0.1", False)])
-def test_a_node_does_not_join_an_older_cluster(version: str, shows_it: bool, tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", ["0.10.0", ""])
+def test_a_node_does_not_join_an_older_cluster(version: str, tmp_path: Path) -> None:
     async def scenario(nodes: World) -> None:
-        a = await start_earlier(nodes, version, "a", shows_it=shows_it)
+        a = await start_earlier(nodes, version, "a")
         await start_earlier(nodes, version, "b", "a")
         await nodes.until(lambda: nodes.agree(2))
         epoch = a.epoch
         error = await refused(nodes.start("new", "a"))
         assert isinstance(error, OlderNodeError)
-        assert f"runs release {version}, and nodes of {__version__} work only with those of 0.11 or later" in str(error)
+        assert f"{version or 'earlier'}, and nodes of {__version__} work only with those of 0.11 or later" in str(error)
         assert STEPS in str(error)
         await nodes.until(lambda: nodes.agree(2))
         assert (a.view().place, nodes.stopped) == ("sqlite", set()), "a third voter would have moved the decisions"
-        assert (a.epoch == epoch) == shows_it
+        assert a.epoch == epoch
         assert (await nodes.start("new")).view().state == "LEADER", "its folder belongs to no cluster"
 
     run(tmp_path, scenario)
@@ -123,7 +104,7 @@ def test_a_node_does_not_join_an_older_cluster(version: str, shows_it: bool, tmp
 
 def test_an_invitation_of_an_older_cluster_is_refused(tmp_path: Path) -> None:
     async def scenario(nodes: World) -> None:
-        a, new = await start_earlier(nodes, "0.10.0", "a", shows_it=True), await nodes.start("new")
+        a, new = await start_earlier(nodes, "0.10.0", "a"), await nodes.start("new")
         assert STEPS in str(await refused(a.register(nodes.url("new"))))
         assert (statuses(a), statuses(new)) == ({"a": "ACTIVE"}, {"new": "ACTIVE"})
 

@@ -1,12 +1,9 @@
 """What nodes tell each other over HTTP."""
 
-import asyncio
-from unittest.mock import AsyncMock
-
 import pytest
 
 from app_framework.cluster.errors import NotLeaderError, WrongSecretError
-from app_framework.cluster.membership.peers import HttpPeers, check_signature, signed
+from app_framework.cluster.membership.peers import check_signature, signed
 from app_framework.security.secret import ClusterSecret
 from tests.cluster.membership.scenario import run
 from tests.cluster.nodes import World
@@ -18,12 +15,6 @@ def test_a_signature_holds_in_any_order_of_the_keys_but_not_for_other_values():
     check_signature(dict(reversed([*body.items()])), secret, "join", "b")
     with pytest.raises(WrongSecretError):
         check_signature({**body, "node": "c"}, secret, "join", "c")
-
-
-def test_the_version_of_a_node_is_its_own_and_not_that_of_another_member(monkeypatch):
-    view = {"nodeId": "b", "nodes": [{"_id": "a", "version": "0.11.0"}, {"_id": "b", "version": "0.9.0"}]}
-    monkeypatch.setattr(HttpPeers, "_request", AsyncMock(return_value=view))
-    assert asyncio.run(HttpPeers().read_version("http://b")) == "0.9.0"
 
 
 def test_a_greeting_tells_its_url_only_to_the_member_with_that_folder(tmp_path):
