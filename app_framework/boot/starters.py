@@ -18,7 +18,6 @@ from pkgutil import resolve_name
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
 from app_framework._internal.recent import RecentValues
 from app_framework.boot.decorators import AutoConfigurationMarker, marker_of
-from app_framework.boot.version_ranges import is_compatible, read_requirement
 from app_framework.errors import FrameworkError
 
 _SEPARATOR = re.compile(r"[-_.]+")
@@ -216,13 +215,19 @@ def _read_announcement(distribution: importlib.metadata.Distribution) -> tuple[_
 
 def _find_framework_requirement(requirements: Iterable[str]) -> str:
     """Return the range of framework versions that a starter requires, without extras."""
-    for name, range_ in map(read_requirement, requirements):
-        if range_ and _SEPARATOR.sub("-", name).lower() == FRAMEWORK:
-            return range_
+    from packaging.requirements import Requirement
+
+    for text in requirements:
+        if _SEPARATOR.sub("-", text).lower().startswith(FRAMEWORK):  # others need not be valid, and parsing takes time
+            requirement = Requirement(text)
+            if requirement.specifier and _SEPARATOR.sub("-", requirement.name).lower() == FRAMEWORK:
+                return ",".join(sorted(map(str, requirement.specifier), reverse=True))  # the lower bound first
     return ""
 
 
 def _find_incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
+    from packaging.specifiers import SpecifierSet
+
     from app_framework import __version__ as installed
 
     return [
@@ -234,7 +239,7 @@ def _find_incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
             f"{install_command(starter.distribution, '--upgrade')}",
         )
         for starter in starters
-        if starter.requires and not is_compatible(installed, starter.requires)
+        if not SpecifierSet(starter.requires).contains(installed, prereleases=True)
     ]
 
 

@@ -48,6 +48,13 @@ def test_every_broken_starter_is_named_with_the_fix(site: Site, golden: GoldenFi
     golden("starters.txt", analysis.to_text())
 
 
+def test_a_starter_for_an_earlier_minor_version_is_refused(site) -> None:
+    site.module("acme_starter", ACME)
+    site.install("acme-starter", "acme = acme_starter:AcmeAutoConfiguration", requires="App_Framework (>=0.1,<0.2)")
+    with pytest.raises(StarterError, match=r"built for app-framework >=0\.1,<0\.2"):
+        site.discover()
+
+
 @auto_configuration(after=["beta", "not-installed"])
 class AlphaAutoConfiguration:
     """Wants to come after beta."""

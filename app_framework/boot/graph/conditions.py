@@ -20,7 +20,6 @@ from app_framework._internal.wrong_names import explain_arguments
 from app_framework.boot.autowiring.selection import best_fitting
 from app_framework.boot.graph.definition import Definition, Definitions
 from app_framework.boot.origin import Origin, type_name
-from app_framework.boot.version_ranges import is_in_range, read_requirement
 
 if TYPE_CHECKING:
     from app_framework.boot.config.environment import Environment
@@ -180,12 +179,15 @@ def on_distribution(requirement: str) -> Condition:
     """Match when a distribution is installed in a matching version: ``on_distribution("duckdb>=2")``."""
 
     def evaluate(context: ConditionContext) -> Outcome:
-        name, range_ = read_requirement(requirement)
+        from packaging.requirements import Requirement
+
+        wanted = Requirement(requirement)
         try:
-            version = importlib.metadata.version(name)
+            version = importlib.metadata.version(wanted.name)
         except importlib.metadata.PackageNotFoundError:
             return Outcome(False, "did not find the distribution", remedy=install_command(requirement))
-        return Outcome(is_in_range(version, range_), f"found version {version}", remedy=install_command(requirement))
+        is_in_range = wanted.specifier.contains(version, prereleases=True)
+        return Outcome(is_in_range, f"found version {version}", remedy=install_command(requirement))
 
     return Condition(f"on_distribution({requirement})", evaluate)
 
