@@ -25,7 +25,7 @@ from pydantic.fields import FieldInfo
 from pydantic_core import PydanticUndefined
 
 from app_framework import boot
-from app_framework.boot import ApplicationContext, ConfigProperties, Deprecated, Duration, EndpointRegistry, SecretStr
+from app_framework.boot import ApplicationContext, ConfigProperties, Duration, EndpointRegistry, SecretStr
 from app_framework.boot.starters import discover_starters
 from app_framework.cli.program import program
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
@@ -101,10 +101,9 @@ def _section(model: type[ConfigProperties]) -> str:
 def _properties(model: type[ConfigProperties], above: str) -> Iterator[Row]:
     for name, info in model.model_fields.items():
         key = f"{above}.{_key(name, info)}".lstrip(".")
-        is_deprecated = any(isinstance(mark, Deprecated) for mark in info.metadata)
-        below = [] if is_deprecated else list(_models_below(info.annotation, key))
+        below = list(_models_below(info.annotation, key))
         if not below or typing.get_origin(info.annotation) is dict:
-            yield f"`{key}`", _type_of(info), _default_of(info), _description(info)
+            yield f"`{key}`", _type_of(info), _default_of(info), info.description or ""
         for place, inner in below:
             yield from _properties(inner, place)
 
@@ -197,12 +196,6 @@ def _plain(value: object) -> str:
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(_plain, value))}]"
     return str(value)
-
-
-def _description(info: FieldInfo) -> str:
-    marks = [mark for mark in info.metadata if isinstance(mark, Deprecated)]
-    told = [f"Deprecated: use `{mark.replacement}`." if mark.replacement else "Deprecated." for mark in marks]
-    return " ".join([info.description or "", *told]).strip()
 
 
 # -- conditions ---------------------------------------------------------------------------------------------------

@@ -197,6 +197,7 @@ DATA_KEYS: Mapping[str, str] = {"joins join relationships relations foreign-keys
 """Our keys for foreign ones at any depth of the sections `database` and `schemas`."""
 
 SETTINGS: Mapping[str, str] = {
+    "security.doors": "security.access-rules",
     "application.name": "app.name",
     "profiles.active": "app.profiles.active",
     "profiles.include": "app.profiles.include",

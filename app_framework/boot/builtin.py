@@ -275,8 +275,6 @@ class ActuatorAutoConfiguration:
         """Decide which endpoints are exposed, and handle their requests."""
         access = management.endpoints.access
         probes = management.endpoint.health.probes
-        if sum(endpoint.id == logs.id for endpoint in endpoints) > 1:  # applications could take this id until 0.3
-            endpoints = [endpoint for endpoint in endpoints if endpoint is not logs]
         registry = EndpointRegistry(
             endpoints,
             base_path=management.endpoints.web.base_path,

@@ -64,9 +64,7 @@ class ClaimMapping:
             raise UnauthenticatedError("a token that names neither a user nor a client")
         subject = _read_first_claim(claims, ("sub",))
         client = _read_first_claim(claims, _CLIENT_CLAIMS)
-        if settings.token_names == "client":  # noqa: S105
-            name = former_name
-        elif is_login or not _is_program(claims, subject, client):
+        if is_login or not _is_program(claims, subject, client):
             name = _read_first_claim(claims, (settings.name_claim, "sub"))
         else:
             name = _read_first_claim(claims, (settings.name_claim, *_CLIENT_CLAIMS, "sub"))

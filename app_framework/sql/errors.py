@@ -110,12 +110,10 @@ class NoFreeConnectionError(ServiceUnavailableError):
 
     section: str  # the section of the database, such as ``sql`` or ``sql.databases.crm``
     size: int  # the number of connections
-    _has_reserve: bool = field(default=False, kw_only=True, repr=False)  # part of the signature that 0.9 has released
     _blocked: int = field(default=0, kw_only=True, repr=False)  # how many of their holders waited for another one
 
     def __str__(self) -> str:
-        state = "in use, or reserved for second transactions" if self._has_reserve else "in use"
-        text = f"all {self.size} connections of `{self.section}` are {state} (`{self.section}.pool-size`)"
+        text = f"all {self.size} connections of `{self.section}` are in use (`{self.section}.pool-size`)"
         if not self._blocked:
             return text
         return (

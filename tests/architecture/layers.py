@@ -104,7 +104,7 @@ ALONE = ("client",)
 
 ALONE_MAY_IMPORT = (
     "errors",
-    *(f"_internal.{name}" for name in ("concurrency.background", "deprecation", "lazy_exports", "loopback")),
+    *(f"_internal.{name}" for name in ("concurrency.background", "lazy_exports", "loopback")),
     *(f"_internal.{name}" for name in ("additivity", "problems", "result_warnings")),  # they are as on nodes
     *(f"_internal.text.{name}" for name in ("format", "json_text", "json_values", "row_json")),
     *(f"_internal.{name}" for name in ("arrow_values", "backoff", "foreign_names", "wrong_names")),

@@ -26,7 +26,7 @@ from app_framework import (
 from app_framework._internal.installation import install_command
 from app_framework.boot.analyzers import starter_failure
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.config.properties import ConfigProperties, Deprecated, Field
+from app_framework.boot.config.properties import ConfigProperties
 from app_framework.boot.starters import StarterError
 from app_framework.olap import Manager
 from app_framework.testing import ContextRunner
@@ -40,8 +40,6 @@ __all__ = ["site"]
 
 class MailProperties(ConfigProperties, prefix="mail"):
     host: str
-    server: Annotated[str | None, Deprecated(replacement="mail.host")] = Field(default=None)
-    wait: Annotated[str | None, Deprecated()] = Field(default=None)
 
 
 State = str | Mapping[str, Any]
@@ -83,8 +81,6 @@ CONFIGURATION: list[tuple[str, State, State]] = [
     ("Correct the value of server.port.", "server: {port: many}", "server: {port: 1}"),
     ("Set server.shutdown to 'graceful'.", "server: {shutdown: gracefull}", "server: {shutdown: graceful}"),
     ("Set mail.host.", "mail: {}", "mail: {host: a}"),
-    ("Write mail.host instead of mail.server.", "mail: {server: a}", "mail: {host: a}"),
-    ("Remove mail.wait.", "mail: {host: a, wait: 1}", "mail: {host: a}"),
     # placeholders
     (
         "Set 'a.b' as a property or as an environment variable, or give a default",

@@ -53,11 +53,6 @@ def test_cubes_are_listed_and_completed(client: Client) -> None:
     assert client.cubes.discovery()["catalogs"][0]["cubes"][0]["name"] == sales.discovery()["name"]
 
 
-def test_a_cube_is_found_by_the_former_name_of_the_argument(client: Client) -> None:
-    with pytest.warns(DeprecationWarning, match="use name=… instead"):
-        assert client.cubes.get(key="sales").name == "sales"
-
-
 def test_a_node_that_is_gone_completes_nothing(tmp_path: Path) -> None:
     with Client("http://127.0.0.1:1", cache=TopologyCache(tmp_path)) as client:
         assert client.cubes._ipython_key_completions_() == []

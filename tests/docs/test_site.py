@@ -125,7 +125,7 @@ def test_guides_link_our_names_and_no_others(site: Path) -> None:
 
 def test_parts_that_users_do_not_need_are_described_apart(site: Path) -> None:
     names = list_featured(NOT_NEEDED)
-    assert ("app_framework.olap", "Cube.tiles") in names
+    assert ("app_framework.olap", "build_catalogs") in names
     for package, name in names:
         page = (site / f"reference/python/{package}.html").read_text(encoding="utf-8")
         assert f'id="{package}.{name}"' in page.partition('id="parts-that-you-do-not-need"')[2]

@@ -47,12 +47,6 @@ def test_a_login_is_never_that_of_a_program():
 
 
 @pytest.mark.promise
-def test_a_setting_keeps_the_former_names_but_not_the_shared_keys():
-    users = [read_user({**PERSON, "sub": subject}, **{"token-names": "client"}) for subject in ("u1", "u2")]
-    assert ([user.name for user in users], len(set(map(identify_user, users)))) == (["portal", "portal"], 2)
-
-
-@pytest.mark.promise
 def test_keys_follow_the_account_and_not_its_name():
     tokens = [PERSON, {**PERSON, "preferred_username": "ana"}, {"sub": "u2", "preferred_username": "ana"}]
     first, renamed, namesake = (identify_user(read_user(claims)) for claims in tokens)

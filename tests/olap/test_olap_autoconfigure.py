@@ -120,19 +120,3 @@ def test_a_check_of_the_configuration_finds_what_is_wrong_with_the_cubes() -> No
     ).prepare()  # fmt: skip
     with pytest.raises(ModelError, match="cuont"):
         context.check()
-
-
-def test_settings_of_flat_facts_are_accepted_and_said_to_do_nothing(caplog: pytest.LogCaptureFixture) -> None:
-    """A configuration of an earlier version still starts."""
-    text = SALES.replace("dimensions:", "facts: flat\n        dimensions:")
-    settings = "olap: {aggregates: {flat-rows: 5, flat-memory: 1GB}}\n"
-    with RUNNER.yaml(text + settings).run() as context:
-        assert asyncio.run(context[Manager].query("sales", CubeQuery(measures=["lines"]))).rows == [(0,)]
-        warned = [problem.key for problem in context.environment.warnings]
-    assert "`facts: flat` has no effect and can be removed from the cubes: sales" in caplog.messages
-    assert warned == ["olap.aggregates.flat-rows", "olap.aggregates.flat-memory"]
-
-
-def test_facts_are_rows_or_flat() -> None:
-    with pytest.raises(ModelError, match="`facts` is `rows` or `flat`"):
-        CubeDefinition.of("c", base="t", dimensions={}, measures={"n": {"count": "*"}}, facts="fast")

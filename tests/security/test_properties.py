@@ -71,8 +71,8 @@ def test_a_variable_may_set_a_password() -> None:
             "tokens: {a: {token: open-sesame-01234, roles: admin}, b: {token: open-sesame-01234, roles: reader}}",
             "security must have a different token for each program, but 'a' and 'b'",
         ),
-        ("doors: [{path: orders, role: reader}]", "must be a path"),
-        ("doors: [{path: /orders, role: nobody}]", "anyone"),
+        ("access-rules: [{path: orders, role: reader}]", "must be a path"),
+        ("access-rules: [{path: /orders, role: nobody}]", "anyone"),
         ("access-rules: [{path: /a, methods: PSOT, role: admin}]", "'PSOT' is not one. Did you mean: POST"),
         ("max-checks: 0", "security.max-checks"),
     ],
@@ -83,6 +83,12 @@ def test_errors_are_named_where_they_are(text: str, told: str) -> None:
     assert told in found
     assert "<inline>:1:" in found
     assert "sesame" not in found
+
+
+@pytest.mark.promise
+def test_rules_under_another_key_stop_the_start_and_name_the_right_one() -> None:
+    found = mistakes("{app.config.unknown: warn, security.doors: [{path: /orders, role: admin}]}")
+    assert "Write security.access-rules instead of security.doors" in found
 
 
 def test_a_short_password_is_taken_with_a_word_about_it(caplog: pytest.LogCaptureFixture) -> None:

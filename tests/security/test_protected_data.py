@@ -47,7 +47,7 @@ schemas:
     cubes:
       shops: {dimensions: {Shop: [shop]}, measures: {sold: {sum: sold}}}
 security:
-  doors:
+  access-rules:
     - {path: "/cubes/salaries/**", role: admin}
     - {path: "/database/tables/payroll/**", role: admin}
     - {path: "/database/branches/plan/**", role: admin}

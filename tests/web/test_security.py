@@ -235,14 +235,14 @@ def test_the_other_endpoints_are_for_admins(node: ApplicationContext, secured: C
 
 
 def test_an_application_says_what_its_own_endpoints_need(secured: ContextRunner) -> None:
-    """`security.doors`; the first that fits counts, before the built-in table."""
+    """`security.access-rules`; the first that fits counts, before the built-in table."""
     doors = [
         {"path": "/notes", "methods": ["POST"], "role": "reader"},
         {"path": "/whoami/**", "role": "anyone"},
         {"path": "/actuator/info", "role": "anyone"},
     ]
     include = {"management.endpoints.web.exposure.include": "*"}
-    with secured.properties({"security.doors": doors, **include}).run() as context, Client(context) as client:
+    with secured.properties({"security.access-rules": doors, **include}).run() as context, Client(context) as client:
         assert client.post("/notes", auth=ANA).status_code == 200
         assert client.post("/notes").status_code == 401
         assert client.get("/whoami").json() == "nobody"

@@ -45,7 +45,9 @@ class ConfigDataProperties(ConfigProperties):
     activate: ActivateProperties = Field(
         default=ActivateProperties(), description="Conditions for using this document."
     )
-    unknown: Literal["fail", "warn"] = Field(default="fail", description="How to handle an unknown key or section.")
+    unknown: Literal["fail", "warn"] = Field(
+        default="fail", description="How to handle an unknown key or section. One in `security` always fails."
+    )
 
 
 class ProfilesProperties(ConfigProperties):

@@ -112,8 +112,8 @@ def find_idle_settings(
 
 
 def is_always_refused(problem: ConfigProblem) -> bool:
-    """Return whether a setting without its starter would leave something unprotected."""
-    return problem.code == MISSING_STARTER and problem.key.partition(".")[0] == "security"
+    """Return whether an unknown key, or a setting without its starter, would leave something unprotected."""
+    return problem.code in (MISSING_STARTER, "unknown-key") and problem.key.partition(".")[0] == "security"
 
 
 def _advise(key: str, distribution: str) -> str:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal, TypeGuard
+from typing import Annotated, Any, ClassVar, TypeGuard
 
 from pydantic import (
     AfterValidator,
@@ -18,21 +18,17 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field as PydanticField,
-    GetJsonSchemaHandler,
     PlainSerializer,
     SecretStr,
     ValidationInfo,
     WithJsonSchema,
 )
-from pydantic.json_schema import JsonSchemaValue
-from pydantic_core import CoreSchema
 
 __all__ = [
     "ConfigGlob",
     "ConfigPath",
     "ConfigProperties",
     "DataSize",
-    "Deprecated",
     "Duration",
     "Field",
     "SecretStr",
@@ -112,31 +108,6 @@ def prefix_of(model: type[ConfigProperties]) -> str:
     if model.config_prefix is None:
         raise TypeError(f'{model.__name__} has no prefix: class {model.__name__}(ConfigProperties, prefix="…")')
     return model.config_prefix
-
-
-@dataclass(frozen=True, slots=True)
-class Deprecated:
-    """Marks a replaced field: ``port: Annotated[int | None, Deprecated("server.port", "0.2")] = None``.
-
-    Args:
-        replacement: the key that replaces it. A key without a dot is a sibling. A value that is set here is also used
-            there, unless the replacement is set itself.
-        since: the version that deprecated it.
-        level: ``warning`` accepts the value, ``error`` refuses it.
-        reason: the reason for the deprecation, as half a sentence.
-    """
-
-    replacement: str | None = None
-    since: str | None = None
-    level: Literal["warning", "error"] = "warning"
-    reason: str | None = None
-
-    def __get_pydantic_json_schema__(self, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        shown = dict(handler(schema))
-        shown["deprecated"] = True
-        if self.replacement:
-            shown["x-replacement"] = self.replacement
-        return shown
 
 
 class Located(str):

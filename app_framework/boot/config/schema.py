@@ -16,7 +16,7 @@ from app_framework.boot.config.schema_spellings import Schema, add_spellings
 _DRAFT = "http://json-schema.org/draft-07/schema#"
 _PLACEHOLDER: Schema = {"type": "string", "pattern": r"^.*\$\{.*\}.*$"}
 _SCALARS = frozenset(("string", "integer", "number", "boolean"))
-_ABOUT = ("title", "description", "default", "deprecated", "writeOnly", "x-replacement", "examples")
+_ABOUT = ("title", "description", "default", "deprecated", "writeOnly", "examples")
 
 
 def json_schema(models: Iterable[type[ConfigProperties]], known_sections: Mapping[str, str] = KNOWN_STARTERS) -> Schema:

@@ -23,7 +23,6 @@ from app_framework.boot.config.errors import ConfigProblem
 from app_framework.boot.config.missing_starters import KNOWN_STARTERS, MISSING_STARTER, OWNERS, describe_unowned
 from app_framework.boot.config.properties import (
     ConfigProperties,
-    Deprecated,
     KeepsDefaults,
     RelativeToOrigin,
     kebab,
@@ -54,7 +53,6 @@ class Shape:
     open: bool = False  # whether unknown keys are accepted, because their models are not claimed yet
     located: bool = False  # whether text is a path relative to its file
     secret: bool = False  # whether the value, and everything in it, must not be shown
-    deprecated: Deprecated | None = None  # the deprecation marker of the field
     keeps_defaults: KeepsDefaults | None = None  # the marker of a list that starters add to
     description: str = ""  # the description of the field, for messages
 
@@ -207,9 +205,7 @@ def shape_of(annotation: object, *metadata: object) -> Shape:
     """Return the shape that a field's annotation accepts."""
     shape = _build_shape(annotation)
     for extra in metadata:
-        if isinstance(extra, Deprecated):
-            shape.deprecated = extra
-        elif isinstance(extra, KeepsDefaults):
+        if isinstance(extra, KeepsDefaults):
             shape.keeps_defaults = extra
         elif isinstance(extra, RelativeToOrigin):
             shape.located = True
@@ -233,7 +229,6 @@ def joined(one: Shape, other: Shape) -> Shape:
         open=one.open or other.open,
         located=one.located or other.located,
         secret=one.secret or other.secret,
-        deprecated=one.deprecated or other.deprecated,
         keeps_defaults=one.keeps_defaults or other.keeps_defaults,
         description=one.description or other.description,
     )
@@ -495,6 +490,8 @@ def unknown_key(
         return replace(problem, near=(), action=f"Write {meant} instead of {problem.key}.")
     written = dict.fromkeys(".".join(filter(None, (dotted(path), key, suffix))) for suffix in below or [""])
     replacements = {spelling: found for spelling in written if (found := find_setting(spelling)) not in ("", spelling)}
+    if replacements and {*replacements.values()} == {find_setting(whole := dotted((*path, key)))}:
+        written, replacements = {whole: None}, {whole: find_setting(whole)}  # the keys below it stay as they are
     suggested = {dotted((*path, near_key)) for near_key in problem.near[:1] if path}
     if suggested.issuperset(replacements.values()) or problem.code == MISSING_STARTER:
         return problem

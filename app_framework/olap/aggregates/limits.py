@@ -18,10 +18,6 @@ class AggregateLimits:
             queries that had to read rows, a node without idle periods builds one, too.
         floor_rows: the number of groups below which a smaller aggregate is not faster, because every statement takes
             some time. Further levels are added to a chosen aggregate up to twice this size.
-        tile_cells: has no effect.
-        tile_bytes: has no effect.
-        flat_rows: has no effect.
-        flat_bytes: has no effect.
     """
 
     rows_min: int = 200_000
@@ -29,7 +25,3 @@ class AggregateLimits:
     rows_max: int = 1_000_000
     questions: int = 50
     floor_rows: int = 60_000
-    tile_cells: int = 250_000
-    tile_bytes: int = 64 * 1024 * 1024
-    flat_rows: int = 100_000_000
-    flat_bytes: int = 1024 * 1024 * 1024

@@ -25,7 +25,6 @@ CUBE = {
     "trends": "With `false`, pages begin without a date. By default, their trends follow the first date of the cube.",
     "calendars": "The referenced tables that are calendars. By default, their rows and names decide.",
     "dimensions": "Dimensions by name, by which queries group and filter: `Place: [country, city]`.",
-    "facts": "Has no effect.",
     "measures": "Measures by name, which queries compute: `revenue: {sum: amount}`.",
     "parts": "For several fact tables: cubes by name, each with its `base`. They share the dimensions that they reach.",
     "replication": "With `parts`: the members at which the values of a part are repeated in a hierarchy that it lacks.",

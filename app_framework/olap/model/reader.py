@@ -123,7 +123,7 @@ def declares_parts(schemas: object) -> bool:
 
 
 CUBE_KEYS = (
-    "auto", "dimensions", "measures", "aggregates", "calendars", "facts", "aliases", "time-zone", "trends", *TEXTS,
+    "auto", "dimensions", "measures", "aggregates", "calendars", "aliases", "time-zone", "trends", *TEXTS,
 )  # fmt: skip
 
 
@@ -224,7 +224,6 @@ class ModelReader(ShapeReader):
             frozenset(name for name, measure in read.items() if measure is None),
             auto,
             self._aggregates(entries, (*path, "aggregates")),
-            self._flat(entries, (*path, "facts")),
             self._read_calendars(entries, (*path, "calendars")),
             tuple(self._read_aliases(entries, path).items()),
             self._read_time_zone(entries, path),
@@ -257,12 +256,6 @@ class ModelReader(ShapeReader):
         if value is not None:
             self.add(path, "INVALID_SHAPE", "`calendars` is a list of tables: `[days]`, or `[]` for none.")
         return None
-
-    def _flat(self, entries: Mapping[str, object], path: ConfigurationPath) -> bool:
-        value = entries.get("facts", "rows")
-        if value not in ("rows", "flat"):
-            self.add(path, "INVALID_SHAPE", "`facts` is `rows` or `flat`.")
-        return value == "flat"
 
     def _aggregates(self, entries: Mapping[str, object], path: ConfigurationPath) -> AggregatesDefinition:
         value = entries.get("aggregates", "auto")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import Annotated, Literal
+from typing import Literal
 
 from pydantic import field_validator
 
@@ -12,7 +12,6 @@ from app_framework.boot.config.properties import (
     ConfigPath,
     ConfigProperties,
     DataSize,
-    Deprecated,
     Duration,
     Field,
     SecretStr,
@@ -52,19 +51,6 @@ class EverythingProperties(ConfigProperties, prefix="everything"):
         if value % 2:
             raise ValueError("must be even")
         return value
-
-
-class EntryProperties(ConfigProperties):
-    size: int | None = None
-    length: Annotated[int | None, Deprecated("size")] = None
-
-
-class OldProperties(ConfigProperties, prefix="old"):
-    port: Annotated[int | None, Deprecated("old.web.port", since="0.2", reason="there are two ports now")] = None
-    host: Annotated[str | None, Deprecated("new.host", level="error", since="0.3")] = None
-    gone: Annotated[str | None, Deprecated()] = None
-    web: dict[str, int] = Field(default={})
-    entries: dict[str, EntryProperties] = Field(default={})
 
 
 class ManagementProperties(ConfigProperties, prefix="management"):

@@ -14,7 +14,6 @@ from tests.boot.config.models import (
     EverythingProperties,
     HealthProperties,
     ManagementProperties,
-    OldProperties,
     RecursiveProperties,
 )
 
@@ -71,11 +70,8 @@ def test_a_union_has_one_placeholder() -> None:
     assert token["anyOf"][-1] == PLACEHOLDER
 
 
-def test_secrets_are_write_only_and_deprecated_keys_marked() -> None:
-    """Editors grey out the one and hide the other."""
+def test_secrets_are_write_only() -> None:
     assert "writeOnly" in json.dumps(properties_of(schema_of(*MODELS), "nats", "token"))
-    port = properties_of(schema_of(OldProperties), "old", "port")
-    assert (port["deprecated"], port["x-replacement"]) == (True, "old.web.port")
 
 
 def test_durations_and_sizes_take_text_and_numbers() -> None:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Annotated
-
 import pytest
 
-from app_framework.boot import ConfigProperties, Deprecated, Field
+from app_framework.boot import ConfigProperties, Field
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
@@ -43,13 +41,11 @@ class Mail(ConfigProperties, prefix="mail"):
     """Mail."""
 
     server: str = Field(default="", description="Server.")
-    host: Annotated[str | None, Deprecated("server", "2")] = Field(default=None, description="Former name.")
 
 
-def test_a_start_logs_what_is_ignored_or_deprecated(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_start_logs_what_is_ignored(caplog: pytest.LogCaptureFixture) -> None:
     environ = {"APP_MAIL_PORT": "tcp://10.0.0.1:25", "APP_ZZZZZZ": "1"}
-    with ContextRunner(sources=[Mail]).yaml("mail.host: here").environ(environ).run():
+    with ContextRunner(sources=[Mail]).yaml("mail.server: here").environ(environ).run():
         pass
-    deprecated, link = sorted(each.getMessage() for each in caplog.records if each.levelname == "WARNING")
-    assert "<inline>:1:1: mail.host is deprecated" in deprecated
+    (link,) = sorted(each.getMessage() for each in caplog.records if each.levelname == "WARNING")
     assert "environment variable APP_MAIL_PORT: Kubernetes sets it" in link

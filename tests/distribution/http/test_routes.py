@@ -201,7 +201,7 @@ def test_a_query_cube_over_a_protected_cube_is_protected(tmp_path: Path) -> None
     ):
         folder = tmp_path / str(number)
         folder.mkdir()
-        with running(folder, {**user, "security.doors": doors}) as http:
+        with running(folder, {**user, "security.access-rules": doors}) as http:
             assert http.post("/cubes/world/query", json=BY_REGION, auth=ana).status_code == status
             told = http.post("/cubes/query", json=[{"cube": "world", **BY_REGION}], auth=ana).json()
             assert told[0].get("status", 200) == status

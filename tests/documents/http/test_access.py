@@ -28,7 +28,7 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, http
         **USERS,
         "server.enabled": False,
         "app.data-dir": str(folder),
-        "security.doors": [{"path": "/databases/Secret/**", "role": "admin"}],
+        "security.access-rules": [{"path": "/databases/Secret/**", "role": "admin"}],
         "database.tables.pay.source": {"documents": "Secret/Pay"},
         "database.tables.pay.columns": {"amount": "integer"},
         "database.tables.free.columns": {"amount": "integer"},

@@ -81,7 +81,7 @@ async def test_a_name_that_the_cluster_has_already_is_refused_with_a_sentence(no
     async with nodes.node("b") as b:
         await b.create("Spade", nodes=["b"])
         async with nodes.node("a") as a:
-            await until(lambda: "Spade" in a.registry.strangers)
+            await until(lambda: "Spade" in a.registry._known.conflicting)
             with pytest.raises(DatabaseUnavailableError, match="it is on b"):
                 a["Spade"]
             await b.delete("Spade")

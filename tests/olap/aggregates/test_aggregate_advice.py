@@ -157,11 +157,6 @@ def test_the_actuator_shows_what_is_materialized() -> None:
         endpoint = context[AggregatesEndpoint]
         (shown,) = endpoint.read(EndpointRequest("sales")).body["aggregates"]
         assert (shown["levels"], shown["rows"], shown["hits"]) == (["Flag.Flag.flag"], 0, 1)
-        assert (cube.tiles.renew().result(), [*cube.tiles]) == (None, [])  # former programs call this
-        with pytest.warns(DeprecationWarning, match="use Cube.aggregates"):
-            flat = cube.flat
-        assert (flat.build().result(), flat.describe()["bytes"]) == (None, 0)
-        every = {**cube.aggregates.describe(), "tiles": []}
-        assert endpoint.read(EndpointRequest()).body == {"cubes": {"sales": every}}
+        assert endpoint.read(EndpointRequest()).body == {"cubes": {"sales": cube.aggregates.describe()}}
         with pytest.raises(UnknownCubeError, match="sale"):
             endpoint.read(EndpointRequest("sale"))

@@ -1,4 +1,4 @@
-"""Results that release 0.1 got wrong are right, whatever releases the other nodes of a cluster run."""
+"""Results that release 0.1 got wrong are right."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from app_framework._internal.features import ClusterFeatures, Feature
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import CubeDefinition, CubeQuery
 from app_framework.olap.modeler import build_cubes
@@ -29,22 +28,11 @@ QUERY: dict[str, Any] = {"levels": ["year", "month"], "where": {"year": 2024}, "
 PRESENT = [(2024, 1, 40, 140, 100, 140), (2024, 2, 1, 141, 40, 141), (None, None, 41, 141, None, 141)]
 
 
-class Cluster(ClusterFeatures):
-    """A cluster in which some nodes lack all features."""
-
-    def __init__(self, *outdated: str) -> None:
-        self.outdated = outdated
-
-    def lacking(self, feature: Feature) -> tuple[str, ...]:
-        return self.outdated
-
-
 def test_running_totals_look_past_a_filter() -> None:
-    cluster = Cluster("old")
     with Database.open(tables=[Table("sales", columns=COLUMNS["sales"])]) as database:
         database.commit([Insert("sales", ROWS)])
         definition = CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=MEASURES)
-        (cube,) = build_cubes([definition], database, cluster=cluster)
+        (cube,) = build_cubes([definition], database)
         assert [*cube.query_sync(CubeQuery(measures=[*MEASURES], **QUERY)).rows] == PRESENT
 
 
@@ -58,10 +46,9 @@ def test_a_closing_balance_does_not_depend_on_other_nodes() -> None:
     with Database.open(tables=[Table("sales", columns=COLUMNS["sales"])]) as database:
         database.commit([Insert("sales", ROWS)])
         definition = CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=measures)
-        for cluster in (Cluster("old"), Cluster()):
-            (cube,) = build_cubes([definition], database, cluster=cluster)
-            query = CubeQuery(measures=["stock", "of_each"], levels=["year"], totals="grand")
-            assert [*cube.query_sync(query).rows] == [(2023, 100, 100), (2024, 1, 11), (None, 1, 11)]
+        (cube,) = build_cubes([definition], database)
+        query = CubeQuery(measures=["stock", "of_each"], levels=["year"], totals="grand")
+        assert [*cube.query_sync(query).rows] == [(2023, 100, 100), (2024, 1, 11), (None, 1, 11)]
 
 
 @pytest.mark.slow
@@ -87,8 +74,7 @@ def test_a_parent_is_the_row_above_and_an_hour_has_sixty_minutes() -> None:
     with Database.open(tables=[Table("sales", columns=columns)]) as database:
         database.commit([Insert("sales", rows)])
         definition = CubeDefinition.of("sales", base="sales", dimensions=dimensions, measures=measures)
-        cluster = Cluster("old")
-        (cube,) = build_cubes([definition], database, cluster=cluster)
+        (cube,) = build_cubes([definition], database)
         parents = CubeQuery(measures=["above"], levels=["item", "kind"])
         hours = CubeQuery(measures=["before", "hour", "near"], levels=["at"], time_zone="Europe/Vienna")
         assert cube.query_sync(parents).column("above") == [10, 101, 101]
@@ -101,8 +87,8 @@ def test_formulas_over_decimals_of_different_scale_keep_their_digits() -> None:
     columns = {"k": "varchar", "a": "decimal(20,2)", "b": "decimal(9,4)"}
     with Database.open(tables=[Table("sales", columns=columns)]) as database:
         database.commit([Insert("sales", [{"k": "x", "b": Decimal("1.2345")}])])
-        cluster, definition = Cluster("old"), CubeDefinition.of("s", base="sales", dimensions={}, measures=measures)
-        (cube,) = build_cubes([definition], database, cluster=cluster)
+        definition = CubeDefinition.of("s", base="sales", dimensions={}, measures=measures)
+        (cube,) = build_cubes([definition], database)
         assert cube.query_sync(CubeQuery(measures=["either"])).rows == [(Decimal("1.2345"),)]
 
 

@@ -36,7 +36,7 @@ SECURITY = {
         name: {"password": f"{name}-pass-1234", "roles": roles, "groups": ["desk" if name == "ana" else "all"]}
         for name, roles in USERS.items()
     },
-    "doors": [{"path": "/database/branches/frozen/**", "role": "admin"}],
+    "access-rules": [{"path": "/database/branches/frozen/**", "role": "admin"}],
     "cube-rules": [{"cube": "risk", "groups": ["all"]}, {"cube": "risk", "groups": ["desk"], "where": {"desk": "a"}}],
 }
 ONE = {
