@@ -3,6 +3,7 @@ import { request } from "../request.js";
 import { refreshOnReturn } from "./returning.js";
 
 // Fills a choice with the branches of a cube, and again when the reader returns or reaches for it. `update` is called then.
+// Returns the function that does so at once.
 export const offerBranches = (cube, choice, update) => {
   const fill = () => choice.replaceChildren(choice.options[0], ...cube.branches.map((name) => new Option(`Branch: ${name}`, name)));
   const refresh = async () => {
@@ -18,4 +19,5 @@ export const offerBranches = (cube, choice, update) => {
   };
   fill();
   choice.addEventListener("pointerenter", refreshOnReturn(refresh));
+  return refresh;
 };

@@ -15,6 +15,7 @@ const without = (members, levels) => Object.fromEntries(Object.entries(members).
 
 export class Questions {
   // `act` has change(layout), say(text), versions(), showRows(cell, cube), prove(cell) and explain(cell, question).
+  // For a user who may plan, it also has editRows(cell, cube, place).
   constructor(cube, table, act) {
     Object.assign(this, { cube, table, act });
   }
@@ -35,6 +36,7 @@ export class Questions {
     const parts = cell.measure.parts?.length ? cell.measure.parts : [this.cube.name];
     openMenu(place, "This number", [
       ...(source ? parts.map((part) => [parts.length > 1 ? `Show rows of ${part}` : "Show rows", () => this.act.showRows(cell, part)]) : []),
+      ...(source && this.act.editRows ? parts.map((part) => [parts.length > 1 ? `Edit rows of ${part} in a scenario\u2026` : "Edit rows in a scenario\u2026", () => this.act.editRows(cell, part, place)]) : []),
       Object.keys(members).length > 0 && [`Keep only ${this.#names(members)}`, () => this.#keep(members)],
       ["Split by\u2026", () => this.#split(place, members, value)],
       since && ["Why did it change since\u2026", async () => openMenu(place, "Since", await since())],

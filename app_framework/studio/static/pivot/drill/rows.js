@@ -28,9 +28,12 @@ const requestOfPart = async (cell) => {
   return { ...query, where: { ...where, [name]: { relative: wordsOf(days) } } };
 };
 
+// Returns the request for the rows of a `Cell` in its cube, or in a part of it.
+export const requestRows = async (cell, name) => (name === cell.cube.name ? cell.request() : requestOfPart(cell));
+
 // Shows the rows of a `Cell`. `name` is its cube, or the part of that cube which has them.
 export const showRows = async ({ title, source }, name) => {
-  const [cube, query] = [{ ...source.cube, name }, name === source.cube.name ? source.request() : await requestOfPart(source)];
+  const [cube, query] = [{ ...source.cube, name }, await requestRows(source, name)];
   const closed = new AbortController();
   const ask = (limit, accept) => post(cube, "drillthrough", { ...query, limit }, { signal: closed.signal, accept });
   const note = el("p", { class: "small", role: "status" }, "Running query\u2026");
