@@ -30,7 +30,7 @@ class Chart {
   async draw(kind, table, { cube, shown, hasTitle = true, select = null }) {
     this.select = select;
     const [{ layout, fields }, [answer]] = [table, shown.answers];
-    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...(table.grid.marks?.notes ?? [])].filter(Boolean);
+    const remarks = [answer.partial && `These numbers are partial. ${describeMissing(answer)}`, ...listHints(shown.answers), ...table.grid.listNotes()].filter(Boolean);
     const filters = describeFilters(layout, fields); // the page names the periods above the chart
     const about = [...filters, ...describePeriods(answer)].join(" \u00b7 ");
     const content = { kind, series: readSeries(kind, table, Boolean(select)), title: describeTitle(layout, fields), about, remarks };

@@ -64,7 +64,7 @@ const describeTop = ({ rows, layout, fields, grid }, measure) => {
   const cut = rows.filter(({ isMore }) => isMore);
   if (!cut.length) return [];
   const by = fields.get(layout.sort?.by ?? "");
-  const which = say(`${nameOfTop(layout.sort)} {count}${by ? " by {field}" : ""}${layout.rows.length > 1 ? " in each group" : ""}.`, { count: layout.top, field: by?.caption });
+  const which = say(`${nameOfTop(layout.sort)} {count}${by ? " by {field}" : ""}${layout.rows.length > 1 ? " in each group" : ""}.`, { count: layout.top, field: grid.ranking?.column ?? by?.caption });
   const field = fields.get(layout.values[measure]);
   const rest = cut.length === 1 && cut[0].others ? grid.value(cut[0].others, { member: grid.columns, measure }) ?? null : null;
   return [`${which} ${rest === null ? say("Others are not shown.") : say("Others ({field}: {value}) are not shown.", { field: field.caption, value: writerOf(field)(rest) })}`];

@@ -81,7 +81,7 @@ export const lacksDays = (measure, fields) => Boolean(measure.lacks?.some((name)
 
 // Returns the fields of a cube. `define` has the measures and levels of a layout; they never replace one of the model.
 export const fieldsOf = (cube, define = {}) => {
-  const { dimensions, measures, branches, own = {}, aggregations } = cube;
+  const { dimensions, measures, own = {}, aggregations } = cube;
   addAggregations(aggregations);
   const all = [...levelsOf(dimensions), ...measures.map((measure) => ({ ...measure, short: measure.caption, role: "measure" }))];
   const fields = new Fields(all.map((field) => [field.name, field]));
@@ -89,7 +89,7 @@ export const fieldsOf = (cube, define = {}) => {
   const add = (field) => fields.hasPlain(field.name) || fields.set(field.name, field);
   [...treesOf(dimensions), ...grainFields(listDates(cube), fields)].forEach(add);
   // A link may show branches before the first one is created.
-  if (branches) add({ name: BRANCH, id: BRANCH, role: "level", type: "string", slicing: true, visible: false, caption: "Branch", short: "Branch", dimension: "Branch" });
+  add({ name: BRANCH, id: BRANCH, role: "level", type: "string", slicing: true, visible: false, caption: "Branch", short: "Branch", dimension: "Branch" });
   for (const [name, body] of Object.entries(define)) add(definedField(name, body, fields));
   for (const [name, format] of Object.entries(cube.formats ?? {})) if (fields.hasPlain(name) && fields.get(name).role === "measure") fields.get(name).format = format;
   findSums(fields);

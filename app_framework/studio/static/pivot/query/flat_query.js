@@ -1,5 +1,6 @@
 // A table as one query, for files and data links: a row for each cell.
-import { measuresOf, versusOf } from "../model/derived.js";
+import { BRANCH } from "../model/branches.js";
+import { measuresOf, versusBranchOf, versusOf } from "../model/derived.js";
 import { withAll, withHaving } from "./queries.js";
 import { sharedBy } from "./scope.js";
 
@@ -21,6 +22,9 @@ export const wholeQuery = (layout, cube) => {
   const query = withAll({ measures, levels, ...(levels.length && !isSliced ? { totals: "all" } : {}), ...sharedBy(layout, cube, { define }) }, layout);
   return withHaving(query, { having: layout.rows.length ? having : {} });
 };
+
+// Whether one value of a query orders the rows of a group. The page itself compares periods and branches.
+export const isRankedByNode = ({ columns, sort }, fields) => !columns.length && !(sort?.by && (versusOf(sort.by) || versusBranchOf(sort.by, fields)));
 
 // Returns the query that has the rows of a table, in their order and without totals. The order of groups needs their numbers, so
 // it has them as columns of their own: `flights of origin`. `shown` are the rows of the table.
@@ -52,9 +56,13 @@ export const rowsQuery = (shownLayout, cube, shown) => {
     const needed = order.filter(({ by }) => Object.hasOwn(define, by) && !query.measures.includes(by)).map(({ by }) => by);
     Object.assign(query, { order, measures: [...query.measures, ...needed] }, Object.keys(define).length ? { define } : {});
   }
+  const isRepeatable = isRankedByNode(layout, cube.fields);
+  // A slicing level leaves no totals to order groups by.
+  if (measure !== undefined && !totals && isRepeatable) query.order = [...rows.slice(0, -1).map((by) => ({ by, descending: false })), { by: measure, descending: sort.descending }];
   const cut = shown.filter(({ isMore }) => isMore).map(({ row }) => row.depth);
   if (!cut.length) return query;
-  const isRepeatable = !columns.length && !isByPeriod;
+  // The node applies a limit within each branch.
+  if (rows.includes(BRANCH) && (cut.includes(rows.indexOf(BRANCH)) || !isRepeatable || layout.opened.length || cut.some((each) => each < rows.length - 1))) throw new Error("A link cannot have these top rows of each branch. Move Branch to the columns, or show all rows.");
   if (isRepeatable && rows.length === 1) return { ...query, limit: top };
   if (isRepeatable && !layout.opened.length && cut.every((each) => each === rows.length - 1)) return { ...query, top: { count: top, per: rows.slice(0, -1) } };
   // The node cannot find these rows again, so the query names them. A filter would change their shares of the total.

@@ -44,6 +44,8 @@ export class Grid {
     this.versusBranch = layout.values.map((name) => versusBranchOf(name, fields));
     this.earlier = null; // the grid of the period that this one is compared with
     this.marks = null; // its `PeriodMarks`, if it has periods
+    this.ranking = null; // of a top list, see top.js
+    this.isOrdered = Boolean(queries[0].query.order); // by the node
     this.measures = layout.values.length;
     this.places = places;
     this.queried = names.length;
@@ -191,7 +193,7 @@ export class Grid {
   // for those of a group that are not among its top N, and an `isBlank` one is the name of a group without its total.
   shownRows(layout) {
     const [toggled, opened] = [layout.toggled, layout.opened].map((paths) => new Set(paths.map((path) => JSON.stringify(path))));
-    const order = this.#order(layout);
+    const order = this.ranking?.order ?? this.#order(layout);
     const found = [];
     markOutline(this.rows, this.layout.rows, this.fields);
     const add = (row) => {
@@ -211,10 +213,15 @@ export class Grid {
     return found;
   }
 
+  // Returns the sentences about its ranking and its periods.
+  listNotes(options) {
+    return [this.ranking?.note, ...(this.marks?.listNotes(options) ?? [])].filter(Boolean);
+  }
+
   #order({ sort }) {
     if (!sort) return (rows) => rows;
     const turn = sort.descending ? -1 : 1;
-    if (sort.by === null) return (rows) => (sort.descending ? [...rows.filter(({ member }) => member !== null).reverse(), ...rows.filter(({ member }) => member === null)] : rows);
+    if (sort.by === null) return (rows) => (sort.descending && !this.isOrdered ? [...rows.filter(({ member }) => member !== null).reverse(), ...rows.filter(({ member }) => member === null)] : rows);
     const column = { member: this.#column(sort.at ?? []), measure: this.layout.values.indexOf(sort.by) };
     if (!column.member || column.measure < 0) return (rows) => rows;
     const numeric = isNumeric(this.fields.get(sort.by).type);

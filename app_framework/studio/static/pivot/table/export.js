@@ -56,7 +56,7 @@ const headsOf = ({ columns, layout, fields }) => {
 // What an answer lacks, as a sentence; empty if it lacks nothing.
 const remarkOf = (answer, { marks } = {}) => [answer.partial && `${say("Partial.")} ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
 // Programs read plain cells, so these have a line about periods only if it explains a comparison.
-const lastLineOf = (answers, { grid }) => [remarkOf(answers[0], grid.earlier ? grid : {}), ...listHints(answers, grid.fields)].filter(Boolean).join(" ");
+const lastLineOf = (answers, { grid }) => [remarkOf(answers[0], grid.earlier ? grid : {}), grid.ranking?.note, ...listHints(answers, grid.fields)].filter(Boolean).join(" ");
 
 const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ["cube", cube.caption],
@@ -67,6 +67,7 @@ const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ...Object.entries(layout.define).filter(([, { formula }]) => formula).map(([name, { formula }]) => [`formula: ${name}`, formula]),
   ...(layout.branch ? [["branch", layout.branch]] : []),
   ...(layout.top === null ? [] : [["rows", `the ${nameOfTop(layout.sort).toLowerCase()} ${layout.top} of each group`]]),
+  ...(grid.ranking ? [["ranking", grid.ranking.note || grid.ranking.column]] : []),
   ...(layout.zone || cube.time_zone ? [["times in", layout.zone ?? cube.time_zone]] : []),
   ["read at", at.toISOString()],
   ...Object.entries(answers[0].versions).map(([node, version]) => [`version of ${node}`, String(version)]),

@@ -61,7 +61,7 @@ export class Table {
   // The grid decides the values and their fields, the layout everything that needs no other answer.
   show(grid, chosen) {
     const isNew = !this.table || this.grid?.layout !== grid.layout;
-    const [layout, { fields }] = [{ ...chosen, values: grid.layout.values }, grid];
+    const [layout, { fields }] = [{ ...chosen, values: grid.layout.values, sort: grid.ranking?.sort ?? chosen.sort }, grid];
     Object.assign(this, { grid, layout, fields });
     this.columns = grid.shownColumns(layout, layout.values.map((name) => comparisonOf(name, fields)));
     this.rows = grid.shownRows(layout);
