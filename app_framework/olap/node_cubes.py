@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
     from app_framework.olap.interfaces import CubeRequest
     from app_framework.olap.manager import Manager
+    from app_framework.olap.query import CubeQuery
     from app_framework.security.principal import Principal
 
 _logger = logging.getLogger("app_framework.olap.following")
@@ -213,18 +214,19 @@ class NodeCubeAccess(CubeAccess):
         if endpoint == "drillthrough":
             wanted = manager.read_drillthrough(cube, plain)
             with caption_rows(await manager.drillthrough(cube, wanted), captions) as rows:
-                body = await asyncio.to_thread(_encode_rows, rows, accept, is_bulk=_has_many_rows(rows, wanted))
+                body = await asyncio.to_thread(_encode_rows, rows, wanted, accept, is_bulk=_has_many_rows(rows, wanted))
                 missing = rows.missing
         elif accept == ARROW:
             with closing(await manager.query_stream(cube, manager.read(cube, plain))) as stream:
                 body = await asyncio.to_thread(b"".join, arrow.cell_pieces(stream))
                 missing = stream.missing
         else:
+            parsed = manager.read(cube, plain)
             if accept == CSV:
                 cells = caption_cells(await self._query_in_bulk(cube, plain), captions)
             else:
-                cells = caption_cells(await manager.query(cube, manager.read(cube, plain)), captions)
-            body = await asyncio.to_thread(_encode_cells, cells, accept)
+                cells = caption_cells(await manager.query(cube, parsed), captions)
+            body = await asyncio.to_thread(_encode_cells, cells, parsed, accept)
             missing = cells.missing
         return body, missing_text(to_json_value(missing)) if missing and accept != JSON else ""
 
@@ -440,25 +442,27 @@ def _convert_rows(rows: Sequence[Sequence[Any]], types: Sequence[str]) -> Iterab
     return zip(*columns, strict=True)
 
 
-def _encode_cells(cells: CellSet, media_type: str) -> bytes:
+def _encode_cells(cells: CellSet, query: CubeQuery, media_type: str) -> bytes:
     from app_framework.olap.execution import arrow
 
     if media_type == XLSX:
         from app_framework.olap.http.workbook import workbook_of
+        from app_framework.olap.http.workbook_scope import describe_scope
 
-        return workbook_of(cells)
+        return workbook_of(cells, describe_scope(query))
     if media_type == JSON:
         return _write_json(cells.to_dict())
     return "".join(arrow.bulk_csv_pieces(cells) if arrow.is_bulk(cells) else cells.csv_pieces()).encode()
 
 
-def _encode_rows(rows: RowSet, media_type: str, *, is_bulk: bool) -> bytes:
+def _encode_rows(rows: RowSet, cell: Drillthrough, media_type: str, *, is_bulk: bool) -> bytes:
     from app_framework.olap.execution import arrow
 
     if media_type == XLSX:
         from app_framework.olap.http.workbook import workbook_of_rows
+        from app_framework.olap.http.workbook_scope import describe_cell
 
-        return workbook_of_rows(rows)
+        return workbook_of_rows(rows, describe_cell(cell))
     if media_type == JSON:
         return _write_json({**rows.head(), "rows": [*rows]})
     if media_type == ARROW:

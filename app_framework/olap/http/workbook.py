@@ -64,8 +64,10 @@ async def write_in_thread(write: Callable[[], bytes]) -> bytes:
         abandoned.set()
 
 
-def workbook_of(cells: CellSet) -> bytes:
+def workbook_of(cells: CellSet, scope: Sequence[tuple[str, str]] = ()) -> bytes:
     """Return a result as an xlsx file. Totals are bold, and their rolled-up members are ``(all)``.
+
+    `scope` names the branch and the filters of its query, as `workbook_scope` describes them.
 
     Raises:
         NotInWorkbookError: a worksheet cannot contain the result.
@@ -87,7 +89,7 @@ def workbook_of(cells: CellSet) -> bytes:
         missing = map(_describe_missing, cells.missing)
         periods = [(period["field"], "{relative}: {from} to {to}".format_map(period)) for period in cells.periods]
         hints = [("hint", _fit_text(hint, "a hint")) for hint in cells.hints]
-        book.add_origin(cells.cube, cells.versions, [*periods, *hints, *missing])
+        book.add_origin(cells.cube, cells.versions, [*scope, *periods, *hints, *missing])
     return book.content
 
 
@@ -99,7 +101,7 @@ def _describe_missing(warning: Mapping[str, object]) -> tuple[str, str]:
     return f"missing: {warning.get('node')}", _fit_text(text, "the list of missing members")
 
 
-def workbook_of_rows(rows: RowSet) -> bytes:
+def workbook_of_rows(rows: RowSet, scope: Sequence[tuple[str, str]] = ()) -> bytes:
     """Return the rows of a cell as an xlsx file, and close them.
 
     Raises:
@@ -116,7 +118,7 @@ def workbook_of_rows(rows: RowSet) -> bytes:
                 sheet.write(row)
         counts = [("rows of the cell", str(rows.count)), ("rows here", str(sheet.line))]
         hints = [("hint", _fit_text(hint, "a hint")) for hint in rows._hints]
-        book.add_origin(rows.cube, rows.versions, [*counts, *hints, *map(_describe_missing, rows.missing)])
+        book.add_origin(rows.cube, rows.versions, [*scope, *counts, *hints, *map(_describe_missing, rows.missing)])
     return book.content
 
 

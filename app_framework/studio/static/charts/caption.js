@@ -1,4 +1,5 @@
 // The words that say which numbers a chart or a card shows.
+import { listBranchLevels } from "../pivot/model/branches.js";
 import { describeFilter, describeOnly } from "../pivot/model/filter.js";
 import { say } from "../pivot/model/language.js";
 
@@ -16,9 +17,9 @@ export const describeDefaults = ({ rows, columns, where, only }, fields) => {
 };
 
 // Returns a few words for each filter of a layout, and for its branch and its time zone.
-export const describeFilters = ({ where, having, only, branch, zone }, fields) => [
+export const describeFilters = ({ rows, columns, where, having, only, branch, zone }, fields) => [
   ...Object.entries({ ...where, ...having }).map(([name, filter]) => `${fields.get(name)?.caption ?? name}: ${describeFilter(filter, fields.get(name) ?? { type: "" })}`),
   ...(only.length ? [say("Only {members}", { members: describeOnly(only, fields) })] : []),
-  ...(branch ? [`Branch: ${branch}`] : []),
+  ...(branch && !listBranchLevels({ rows, columns, where }).length ? [`Branch: ${branch}`] : []),
   ...(zone ? [say("Time zone: {zone}", { zone })] : []),
 ];

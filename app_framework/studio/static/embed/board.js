@@ -28,7 +28,7 @@ export class Board {
   // `state` has the filters and the period. `tell` sends a message to the page.
   constructor(dashboard, options, state, { tell, tellAway }) {
     this.dashboard = dashboard;
-    this.state = state;
+    this.state = { branch: dashboard.saved.branch, beside: dashboard.saved.beside, ...state };
     this.tell = tell;
     this.cubes = new Map([...dashboard.cubes].map(([name, cube]) => [name, cube.then((found) => adaptCube(found, options))]));
     this.cards = dashboard.saved.cards.map((saved) => this.#makeCard(saved, options, tellAway));

@@ -19,8 +19,9 @@ export class FilterBar {
     this.change(withFilter({ ...EMPTY, where: this.where }, level, filter).where);
   }
 
-  async update(where) {
+  async update(where, branch = null) {
     this.where = where;
+    this.branch = branch; // whose members are offered
     this.clear.hidden = Object.keys(where).length < 2;
     const cubes = await this.listCubes();
     if (where !== this.where) return;
@@ -47,6 +48,6 @@ export class FilterBar {
   async #edit(cube, level) {
     const { editFilter } = await loadScript("pivot/panel/filter_dialog.js");
     const where = Object.fromEntries(Object.entries(this.where).filter(([name]) => cube.fields.has(name)));
-    editFilter(cube, { ...EMPTY, where }, level, (filter) => this.set(level, filter));
+    editFilter(cube, { ...EMPTY, where, branch: this.branch }, level, (filter) => this.set(level, filter));
   }
 }

@@ -44,18 +44,20 @@ export class KeyFigure {
   constructor() {
     this.number = el("p", { class: "figure-number", "data-testid": "number" }, "\u00a0");
     this.change = el("p", { class: "figure-change", "data-testid": "change" });
+    this.master = el("p", { class: "figure-change", "data-testid": "versus-master" });
     this.trend = el("div", { class: "trend", role: "img", hidden: true });
     this.latest = el("p", { class: "figure-change figure-latest", "data-testid": "latest" });
-    this.element = el("div", { class: "figure" }, this.number, this.change, this.trend, this.latest);
+    this.element = el("div", { class: "figure" }, this.number, this.change, this.master, this.trend, this.latest);
   }
 
-  // Shows a figure of `planFigures`.
+  // Shows a figure of `planFigures`. That of a scenario also has its change `versusMaster`.
   show(figure) {
     const { field, total, change, latest, periods, end } = figure;
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
     this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? [say("Overall")] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
     this.latest.replaceChildren(...(latest ? describeLatest(latest, field) : []));
+    this.master.replaceChildren(...(figure.versusMaster ? describeChange(figure.versusMaster, field) : []));
     this.trend.hidden = periods.length < 2;
     if (this.trend.hidden) return;
     this.trend.setAttribute("aria-label", say("{field} from {first} to {last}", { field: field.caption, first: periods[0].name, last: periods.at(-1).name }));
@@ -65,6 +67,7 @@ export class KeyFigure {
   clear() {
     this.number.textContent = "\u2013";
     this.change.replaceChildren();
+    this.master.replaceChildren();
     this.latest.replaceChildren();
     this.trend.hidden = true;
   }

@@ -12,8 +12,9 @@ import { findOldestVersions } from "../pivot/period/plan.js";
 import { describeAway, describeMissing, listHints } from "../pivot/query/answer.js";
 import { areOfOneVersion } from "../pivot/query/queries.js";
 import { addressOfPath } from "../request.js";
-import { COMPARED, addressOfPivot, pageOf, readState, writeState } from "./address.js";
+import { COMPARED, addressOfPivot, adoptBranch, pageOf, readState, writeState } from "./address.js";
 import { askAll } from "./batch.js";
+import { BranchChoice } from "./branch_choice.js";
 import { isHistoric, withFields } from "./cubes.js";
 import { drawDoubt } from "./doubt.js";
 import { askForTrend, planFigures, spanOf, withTrend } from "./figures.js";
@@ -32,7 +33,7 @@ const cube = withFields(JSON.parse(root.dataset.overview));
 const defaultsFor = (define) => {
   const sums = [...fieldsOf(cube, define).values()].filter(({ definition, additive }) => definition && additive).map(({ name }) => name);
   const measures = [...sums, ...cube.overview.measures].slice(0, MEASURES_FIRST);
-  return { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, measures, by: null, define: {} };
+  return { where: {}, period: cube.dates.length ? COMPARED : {}, ...cube.overview, measures, by: null, define: {}, branch: null };
 };
 // Only a cube with several currencies pays for their script.
 const { AmountsByCurrency } = cube.currencies ? await loadScript("overview/currencies.js") : {};
@@ -56,7 +57,7 @@ const rankedBy = () => (state.measures.includes(state.by) ? state.by : state.mea
 // The layout of a pivot table with the page's filters and period.
 const layoutOf = (values, more = {}) => {
   const { compare, grain, ...period } = state.period;
-  return { ...EMPTY, values, where: state.where, define: state.define, period: Object.keys(period).length ? period : null, ...more };
+  return { ...EMPTY, values, where: state.where, define: state.define, branch: state.branch, period: Object.keys(period).length ? period : null, ...more };
 };
 const overTime = (values) => {
   const layout = withTrend(cube, layoutOf(values), state.period, state.period.grain ?? plan?.trend.grain);
@@ -82,7 +83,9 @@ const showFigures = (found) => {
 
 const load = async (signal, hasNewData) => {
   if (hasNewData) known.clear();
-  const key = JSON.stringify([state.period, state.where, state.measures, state.define]);
+  const scenario = state.branch && await loadScript("overview/versus_master.js");
+  signal.throwIfAborted();
+  const key = JSON.stringify([state.period, state.where, state.measures, state.define, state.branch]);
   if (hasNewData || key !== planned) {
     const found = await askForTrend(cube, layoutOf(state.measures), state.period, signal);
     signal.throwIfAborted();
@@ -108,14 +111,22 @@ const load = async (signal, hasNewData) => {
   signal.throwIfAborted();
   isSlow = answers.some(({ elapsed_ms: elapsed }) => elapsed > SLOW_MS);
   const shown = read(answers.slice(0, queries.length));
+  const answersOf = (list, at) => [answers[queries.length + at], withChoice.includes(list) ? answers[queries.length + lists.length + withChoice.indexOf(list)] : null];
+  const compared = scenario && await scenario.compareWithMaster(cube, layout, shown.days, signal, lists.map((list, at) => list.layoutOfShown(ranked.get(list), answersOf(list, at))));
+  signal.throwIfAborted();
+  shown.figures.forEach((figure, at) => (figure.versusMaster = compared?.figures[at]));
   showFigures(shown);
   byCurrency.forEach((each, at) => each.show(answers.at(at - byCurrency.length), shown.figures.find(({ field }) => field.name === each.measure).total));
-  lists.forEach((each, at) => each.show(answers[queries.length + at], ranked.get(each), withChoice.includes(each) ? answers[queries.length + lists.length + withChoice.indexOf(each)] : null, rankedBy()));
+  lists.forEach((list, at) => {
+    const [top, chosen] = answersOf(list, at);
+    list.show(top, ranked.get(list), chosen, rankedBy(), compared?.differences[at]);
+  });
   const marked = answers.find(({ partial }) => partial);
   say("problem", marked ? `These numbers are partial. ${describeMissing(marked)}` : "");
   say("hints", listHints(answers).join(" "));
   root.dataset.ready = "";
-  return { layout: withTrend(cube, layout, state.period), versions: findOldestVersions(answers[0], plan) };
+  const followed = { layout: withTrend(cube, layout, state.period), versions: findOldestVersions(answers[0], plan) };
+  return compared ? scenario.followBoth(followed, compared) : followed;
 };
 
 const fail = (error) => {
@@ -136,7 +147,8 @@ const filters = new FilterBar(one("filters"), () => [cube], (where) => change({ 
 const choosePeriod = (period) => change({ ...state, period: !cube.dates.length && period.date && !state.period.date ? { ...period, ...COMPARED } : period });
 const control = new PeriodControl(cube, choosePeriod, { withoutGrain: "Automatic grain" });
 control.latest.checked = isHistoric(cube);
-one("filters").before(control.element);
+const branches = new BranchChoice((branch) => change({ ...state, branch }));
+one("filters").before(branches.element, control.element);
 
 // Makes a place have one part for each name, and keeps those that it has.
 const arrange = (place, parts, names, create) => {
@@ -160,12 +172,15 @@ const createRanking = (level) => new Ranking(cube, level, (member) => filters.se
 
 const change = (next, { keepAddress = false } = {}) => {
   if (JSON.stringify(next.define) !== JSON.stringify(state.define)) rankings.clear();
+  if (next.branch !== state.branch) known.clear(); // nobody has followed the other branch
   state = next;
   cube.fields = fieldsOf(cube, state.define);
   if (!keepAddress) history.pushState(null, "", addressOf(state));
   say("told", "");
   say("link-problem", "");
-  filters.update(state.where);
+  filters.update(state.where, state.branch);
+  branches.update(state.branch, [cube]);
+  one("differences").hidden = !state.branch;
   control.update(state.period);
   arrange(one("figures"), figures, state.measures, createFigure);
   arrange(one("rankings"), rankings, state.levels, createRanking);
@@ -200,12 +215,12 @@ const customize = () => {
 
 // The dashboard has the filters and the period, so its cards have none of their own.
 const toDashboard = () => {
-  const card = (title, as, layout) => ({ cube: cube.name, title, as, layout: toHash({ ...layout, where: {}, period: null }) });
+  const card = (title, as, layout) => ({ cube: cube.name, title, as, layout: toHash({ ...layout, where: {}, period: null, branch: null }) });
   const cards = [
     ...state.measures.map((name) => card(cube.fields.get(name).caption, "figure", layoutOf([name]))),
     ...state.levels.map((level) => card(`${cube.fields.get(measureFor(level)).caption} by ${cube.fields.get(level).caption}`, "chart", { ...byLevel(level), top: 10, chart: "horizontal" })),
   ];
-  location.assign(addressOfPath("/studio/dashboards") + writeState({ ...state, cards }, { cards: [], where: {}, period: COMPARED }));
+  location.assign(addressOfPath("/studio/dashboards") + writeState({ ...state, cards }, { cards: [], where: {}, period: COMPARED, branch: null }));
 };
 
 // The dialogs of fields change a layout, whose values are the key figures and whose rows are the levels of the lists.
@@ -237,7 +252,7 @@ const copyLink = async () => {
 const acts = {
   customize,
   measure: addMeasure,
-  more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["New measure\u2026", addMeasure], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change({ ...defaultsFor(state.define), define: state.define })]]),
+  more: (button) => openMenu(button, "More", [["Customize\u2026", customize], ["New measure\u2026", addMeasure], ["Copy link", copyLink], ["Turn into a dashboard", toDashboard], ["Print", () => print()], null, ["Reset", () => change({ ...defaultsFor(state.define), define: state.define, branch: state.branch })]]),
   save: async () => (await loadScript("pivot/views/application.js")).saveAsApplication(cube, asPivot.layout, (text) => say("told", text)),
   model: async () => (await loadScript("pivot/own/model_dialog.js")).editModel(cube, asPivot),
 };
@@ -251,6 +266,7 @@ one("by").addEventListener("change", ({ target }) => change({ ...state, by: targ
 document.querySelector("[data-cubes]")?.addEventListener("change", ({ target }) => location.assign(target.value));
 
 const open = () => {
+  adoptBranch();
   // `/studio/cubes` leads here, and its links may have the layout of a pivot table.
   if (/[#&](rows|columns|values|layout)=/.test(location.hash)) return location.replace(pageOf(cube.name) + location.hash);
   let [found, problem] = [defaultsFor({}), ""];

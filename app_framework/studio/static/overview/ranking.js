@@ -16,6 +16,11 @@ const chosenIn = (filter) => {
   return isExcluded ? [] : members;
 };
 
+const drawDifference = (difference, measure) => {
+  const text = Number(difference) ? `${difference > 0 ? "+" : ""}${writerOf({ ...measure, isDifference: true })(difference)}` : "";
+  return el("span", { class: "share difference", title: "Difference from master" }, text);
+};
+
 export class Ranking {
   // `filter(member)` gets the member that the reader has clicked.
   constructor(cube, level, filter) {
@@ -44,8 +49,15 @@ export class Ranking {
     return { ...query, ...sharedBy(layout, this.cube), limit: chosen.length };
   }
 
+  // Returns the layout that has the members of some answers, for their comparison with master.
+  layoutOfShown(layout, answers) {
+    const members = answers.flatMap((answer) => answer?.rows?.filter((_, at) => !answer.grouping?.[at]).map(([member]) => member) ?? []);
+    return { ...layout, rows: [this.field.name], where: { ...layout.where, [this.field.name]: [...new Set([...members, ...chosenIn(entryOf(layout.where, this.field.name))])] } };
+  }
+
   // Shows an answer or an error, and below the top those selected members that it lacks. `usual` is the measure of the other lists.
-  show(answer, layout, ofChosen, usual) {
+  // A scenario has the `differences` of its members from master, which take the place of their shares.
+  show(answer, layout, ofChosen, usual, differences = null) {
     const focused = [...this.list.querySelectorAll("button")].find((each) => each === document.activeElement)?.value;
     const measure = this.cube.fields.get(layout.values[0]);
     const rows = answer.rows?.filter((_, at) => !answer.grouping?.[at]) ?? [];
@@ -64,7 +76,7 @@ export class Ranking {
       const bar = el("span", { class: values[at] < 0 ? "bar loss" : "bar" });
       Object.assign(bar.style, { left: `${(100 * (Math.min(0, values[at]) - least)) / (most - least || 1)}%`, width: `${(100 * Math.abs(values[at])) / (most - least || 1)}%` });
       const label = el("span", { class: member === null ? "member missing" : "member" }, bar, el("span", {}, drawLabel(split(name(member) || "(empty)"))));
-      const share = hasShares && el("span", { class: "share" }, values[at] > 0 && values[at] < whole * 0.005 ? `<${SHARE.format(0.01)}` : SHARE.format(values[at] / whole));
+      const share = differences ? drawDifference(differences.get(member), measure) : hasShares && el("span", { class: "share" }, values[at] > 0 && values[at] < whole * 0.005 ? `<${SHARE.format(0.01)}` : SHARE.format(values[at] / whole));
       const attributes = { type: "button", value: JSON.stringify(member), title: name(member), "aria-pressed": chosen.includes(member), onclick: () => this.filter(member) };
       return el("li", {}, el("button", attributes, label, " ", el("span", { class: "value" }, write(value) || "\u2013"), " ", share));
     }));

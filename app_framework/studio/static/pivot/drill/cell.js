@@ -1,10 +1,11 @@
 // The description of a cell, from which every follow-up starts. A cell is some members within the scope of its table.
-import { moveIntoBranch } from "../model/branches.js";
+import { BRANCH, MASTER, moveIntoBranch } from "../model/branches.js";
 import { baseOf, versusOf } from "../model/derived.js";
 import { entryOf } from "../model/entries.js";
 import { both, intersect, listsMembers } from "../model/filter.js";
 import { nameOfMembers, writerOf } from "../model/format.js";
 import { withFilter } from "../model/layout.js";
+import { findBranch } from "../model/scenario.js";
 import { cohortsIn, scopeOf } from "../query/scope.js";
 
 // Returns the members of a path by level.
@@ -26,6 +27,10 @@ export class Cell {
     return place && new Cell(this.cube, this.grid.earlier, ...place, this.versions);
   }
 
+  get branch() {
+    return this.members[BRANCH] ?? findBranch(this.layout) ?? MASTER;
+  }
+
   // Returns the number that a value has in this cell; undefined if the table does not show the value.
   numberOf(value) {
     const measure = this.layout.values.indexOf(value);
@@ -37,7 +42,8 @@ export class Cell {
     const { fields } = this.cube;
     const value = versusOf(this.value)?.kind === "before" ? this.value : this.measure.name;
     const number = writerOf(this.measure)(this.numberOf(value));
-    return [`${fields.get(value).caption} ${number}`.trim(), nameOfMembers(fields, this.members)].filter(Boolean).join(": ");
+    const title = [`${fields.get(value).caption} ${number}`.trim(), nameOfMembers(fields, this.members)].filter(Boolean).join(": ");
+    return findBranch(this.layout) ? `${title} (branch ${this.branch})` : title;
   }
 
   // Returns the part of a request that names this cell and its data. `define` has the measures that the request needs.

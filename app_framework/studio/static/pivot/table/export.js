@@ -6,6 +6,7 @@ import { measuresOf } from "../model/derived.js";
 import { describeFilter, describeOnly } from "../model/filter.js";
 import { NOT_AVAILABLE, isNumeric, writerOf } from "../model/format.js";
 import { nameOfTop, toHash } from "../model/layout.js";
+import { findBranch } from "../model/scenario.js";
 import { withoutComparison } from "../period/comparison.js";
 import { rowsQuery, wholeQuery } from "../query/flat_query.js";
 import { RefusedError, post, toJson } from "../query/queries.js";
@@ -65,7 +66,7 @@ const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ...(layout.only.length ? [["only", describeOnly(layout.only, fields)]] : []),
   ...describePeriods(answers[0]).map((text, number) => [number ? `period ${number + 1}` : "period", text]),
   ...Object.entries(layout.define).filter(([, { formula }]) => formula).map(([name, { formula }]) => [`formula: ${name}`, formula]),
-  ...(layout.branch ? [["branch", layout.branch]] : []),
+  ...(findBranch(layout) ? [["branch", findBranch(layout)]] : []),
   ...(layout.top === null ? [] : [["rows", `the ${nameOfTop(layout.sort).toLowerCase()} ${layout.top} of each group`]]),
   ...(grid.ranking ? [["ranking", grid.ranking.note || grid.ranking.column]] : []),
   ...(layout.zone || cube.time_zone ? [["times in", layout.zone ?? cube.time_zone]] : []),
@@ -150,7 +151,8 @@ export const addressOf = (cube, { layout, rows }, format) => {
 
 export const copyTable = (table, answers) => {
   const lines = valuesOf(table).map(({ values }) => values.map((value, at) => (value !== null && at >= table.layout.rows.length && table.numeric[table.columns[at - table.layout.rows.length].measure] ? { number: value } : value)));
-  const remark = lastLineOf(answers, table);
+  const branch = findBranch(table.layout); // copied cells have no file whose name could tell it
+  const remark = [branch && `Branch: ${branch}.`, lastLineOf(answers, table)].filter(Boolean).join(" ");
   const put = (event) => putOnClipboard(event, [...headsOf(table), ...lines, ...(remark ? [[remark]] : [])]);
   document.addEventListener("copy", put, { capture: true, once: true });
   if (!document.execCommand("copy")) throw new Error("This browser does not allow access to the clipboard.");

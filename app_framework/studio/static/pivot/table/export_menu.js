@@ -2,12 +2,13 @@
 import { copyText, one, openMenu } from "../dom.js";
 import { CHARTS } from "../model/layout.js";
 import { loadScript } from "../on_demand.js";
+import { findBranch, nameFile } from "../model/scenario.js";
 import { XLSX, addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf } from "./export.js";
 
 export const saveProof = async (cell, { tell, showError }) => {
   tell("Collecting the rows behind this number\u2026");
   try {
-    save(await proofOf(cell), `${cell.cube.caption} proof.zip`);
+    save(await proofOf(cell), nameFile(`${cell.cube.caption} proof`, "zip", cell.branch));
     tell("Downloaded the rows behind this number, with a SQL query that recomputes it in DuckDB.");
   } catch (error) {
     showError(`Nothing was downloaded. ${error.message}`);
@@ -18,14 +19,15 @@ export const saveProof = async (cell, { tell, showError }) => {
 export const openExports = (button, page) => {
   const { cube, table, layout, tell, showError } = page;
   const lacking = page.shown.grid.earlier ? " It has no numbers of the earlier period; the table exports have them." : "";
+  const branch = findBranch(layout);
   const saveCells = async (type, ending) => {
-    save(await fileOf(cube, layout, type), `${cube.name}.${ending}`);
+    save(await fileOf(cube, layout, type), nameFile(cube.name, ending, branch));
     tell(lacking && `File saved.${lacking}`);
   };
-  const saveChart = async (write, ending) => save(await (await loadScript("charts/chart.js"))[write](one("chart")), `${cube.caption}.${ending}`);
+  const saveChart = async (write, ending) => save(await (await loadScript("charts/chart.js"))[write](one("chart")), nameFile(cube.caption, ending, branch));
   const choices = [
-    ["Table for Excel", async () => save(await workbookOf(table, { ...page.shown, cube }), `${cube.caption}.xlsx`)],
-    ["Table as CSV", () => save(toCsv(cellsOf(table, page.shown.answers)), `${cube.name}.csv`)],
+    ["Table for Excel", async () => save(await workbookOf(table, { ...page.shown, cube }), nameFile(cube.caption, "xlsx", branch))],
+    ["Table as CSV", () => save(toCsv(cellsOf(table, page.shown.answers)), nameFile(cube.name, "csv", branch))],
     ["Copy the table", () => {
       copyTable(table, page.shown.answers);
       tell("Table copied.");
