@@ -41,7 +41,9 @@ const describeLatest = (latest, field) => {
 };
 
 export class KeyFigure {
-  constructor() {
+  // `explain(field, change)` gets the change whose reasons the reader wants.
+  constructor(explain = null) {
+    this.explain = explain;
     this.number = el("p", { class: "figure-number", "data-testid": "number" }, "\u00a0");
     this.change = el("p", { class: "figure-change", "data-testid": "change" });
     this.master = el("p", { class: "figure-change", "data-testid": "versus-master" });
@@ -53,10 +55,11 @@ export class KeyFigure {
   // Shows a figure of `planFigures`. That of a scenario also has its change `versusMaster`.
   show(figure) {
     const { field, total, change, latest, periods, end } = figure;
+    const offer = (shown) => (this.explain && figure.hasReasons && !shown.reason && shown.now !== null && shown.before !== null ? [" ", el("button", { type: "button", class: "why", "aria-haspopup": "dialog", "aria-label": `Why did ${field.caption} change?`, onclick: () => this.explain(field, shown) }, "Why?")] : []);
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
-    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? [say("Overall")] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
-    this.latest.replaceChildren(...(latest ? describeLatest(latest, field) : []));
+    this.change.replaceChildren(...(change ? [...describeChange(change, field), ...offer(change)] : latest ? [say("Overall")] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
+    this.latest.replaceChildren(...(latest ? [...describeLatest(latest, field), ...offer(latest)] : []));
     this.master.replaceChildren(...(figure.versusMaster ? describeChange(figure.versusMaster, field) : []));
     this.trend.hidden = periods.length < 2;
     if (this.trend.hidden) return;

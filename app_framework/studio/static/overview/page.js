@@ -7,7 +7,7 @@ import { isNumeric, writeDays } from "../pivot/model/format.js";
 import { EMPTY, fromHash, toHash } from "../pivot/model/layout.js";
 import { loadScript, reportFailedLoads } from "../pivot/on_demand.js";
 import { PeriodControl } from "../pivot/period/control.js";
-import { PeriodError } from "../pivot/period/period.js";
+import { PeriodError, dateOf } from "../pivot/period/period.js";
 import { findOldestVersions } from "../pivot/period/plan.js";
 import { describeAway, describeMissing, listHints } from "../pivot/query/answer.js";
 import { areOfOneVersion } from "../pivot/query/queries.js";
@@ -45,6 +45,7 @@ const known = new Map(); // the answers on the page
 let state = defaultsFor({});
 let [plan, planned] = [null, null]; // the plan of the period, and the state that it is for
 let isSlow = false;
+let explained = null; // the layout and the versions of the key figures on the page
 
 const say = (name, text, ...more) => {
   one(name).replaceChildren(text, ...more);
@@ -76,8 +77,11 @@ const describeDates = ({ days, earlierDays, notes }) => {
   return [[days ?? spanOf(plan), earlierDays].filter(Boolean).map(writeDays).join(" vs. "), ...notes, ...defaults].filter(Boolean).join(" \u00b7 ");
 };
 
-const showFigures = (found) => {
-  for (const each of found.figures) figures.get(each.field.name).figure.show(each);
+const showFigures = (found, [{ versions }]) => {
+  // A filter by a part of the date moves with a range, while an explanation has the same filters for both periods.
+  const hasReasons = !found.days || !Object.keys(state.where).some((level) => cube.fields.get(level)?.date === dateOf(cube, state.period).name);
+  explained = { layout: layoutOf([]), versions };
+  for (const each of found.figures) figures.get(each.field.name).figure.show({ ...each, hasReasons });
   one("dates").textContent = describeDates(found);
 };
 
@@ -103,7 +107,7 @@ const load = async (signal, hasNewData) => {
   if (isSlow && !hasNewData) {
     const first = await askAll(queries, signal);
     signal.throwIfAborted();
-    showFigures(read(first));
+    showFigures(read(first), first);
     one("figures").classList.add("fresh");
     answers = [...first, ...await askAll(ofLists, signal, known)];
   }
@@ -115,7 +119,7 @@ const load = async (signal, hasNewData) => {
   const compared = scenario && await scenario.compareWithMaster(cube, layout, shown.days, signal, lists.map((list, at) => list.layoutOfShown(ranked.get(list), answersOf(list, at))));
   signal.throwIfAborted();
   shown.figures.forEach((figure, at) => (figure.versusMaster = compared?.figures[at]));
-  showFigures(shown);
+  showFigures(shown, answers);
   byCurrency.forEach((each, at) => each.show(answers.at(at - byCurrency.length), shown.figures.find(({ field }) => field.name === each.measure).total));
   lists.forEach((list, at) => {
     const [top, chosen] = answersOf(list, at);
@@ -161,9 +165,13 @@ const arrange = (place, parts, names, create) => {
 };
 // A sum leads the default figures, which could move a switched card away from under the pointer, or push another one out.
 const keepFigures = () => history.replaceState(null, "", writeState(state, { ...defaultsFor(state.define), measures: [] }));
+const explain = async (field, shown) => {
+  const { layout, versions } = explained;
+  (await loadScript("overview/reasons.js")).explainFigure(cube, { ...layout, values: [field.name] }, field, shown, versions);
+};
 const createFigure = (name) => {
   const { caption, description } = cube.fields.get(name);
-  const [figure, link] = [new KeyFigure(), el("a", { title: description ?? caption }, drawLabel(splitterOfCaptions(cube.fields)(caption)))];
+  const [figure, link] = [new KeyFigure(explain), el("a", { title: description ?? caption }, drawLabel(splitterOfCaptions(cube.fields)(caption)))];
   figure.change.after(drawDoubt(cube, name, keepFigures) ?? "");
   const amounts = isByCurrency(name) ? new AmountsByCurrency(cube, name, (level, member) => filters.set(level, [member])) : null;
   return { figure, amounts, link, element: el("section", { class: "tile", "aria-label": caption }, el("header", {}, el("h3", {}, link)), amounts?.element ?? null, figure.element) };

@@ -27,6 +27,10 @@ export class Cell {
     return place && new Cell(this.cube, this.grid.earlier, ...place, this.versions);
   }
 
+  get number() {
+    return this.numberOf(this.measure.name);
+  }
+
   get branch() {
     return this.members[BRANCH] ?? findBranch(this.layout) ?? MASTER;
   }

@@ -9,15 +9,16 @@ await loadStyles("drill/dialogs.css");
 
 const signed = (write) => (value) => `${Number(value) > 0 ? "+" : ""}${write(value)}`;
 
-// Explains the number of a `Cell`. The question has the filters of the periods, `from` and `to`, their names, and the scope of both.
-export const explainChange = async (cell, { names: [from, to], ...question }) => {
-  const { cube, measure: field, versions } = cell;
+// Explains the `number` that a measure has. The question has the filters of the periods, `from` and `to`, their names, and the scope
+// of both. It may be a promise, and have a `remark` about the periods.
+export const explainChange = async ({ cube, measure: field, versions, number }, promised) => {
   const [write, change] = [writerOf(field), signed(writerOf({ ...field, isDifference: true }))];
   const closed = new AbortController();
   const note = el("p", { role: "status" }, "Running query\u2026");
   const place = el("div", { class: "scroll rows", tabindex: 0, role: "region", "aria-label": "Reasons" });
+  const title = el("h2", { id: "change-title" }, `Why did ${field.caption} change?`);
   const dialog = el("dialog", { class: "told", "aria-labelledby": "change-title", "data-testid": "change" },
-    el("form", { method: "dialog" }, el("h2", { id: "change-title" }, `Why did ${field.caption} change?`), el("button", {}, "Close")), note, place);
+    el("form", { method: "dialog" }, title, el("button", {}, "Close")), note, place);
   dialog.addEventListener("close", () => {
     closed.abort();
     dialog.remove();
@@ -25,11 +26,14 @@ export const explainChange = async (cell, { names: [from, to], ...question }) =>
   document.body.append(dialog);
   dialog.showModal();
   try {
+    const { names: [from, to], remark, ...question } = await promised;
+    if (question.branch) title.append(` (branch ${question.branch})`);
     const ask = async (more) => (await post(cube, "explain-change", { measure: field.name, ...question, version: versions, ...more }, { signal: closed.signal, accept: "application/json" })).json();
     const answer = await ask();
-    const own = Number(cell.numberOf(field.name) ?? 0);
+    const own = Number(number ?? 0);
     if (Math.abs(answer.after - own) > 1e-9 * Math.abs(own)) throw new Error(`${field.caption} also depends on rows outside of this cell, as a share or a running total does, so its change cannot be broken down.`);
     note.replaceChildren(`${from}: `, el("strong", {}, write(answer.before) || "none"), ` \u2192 ${to}: `, el("strong", {}, write(answer.after) || "none"), `. Change: ${change(answer.change)}. The effect of a member is its contribution to this change.`);
+    if (remark) note.after(el("p", { class: "small", "data-testid": "change-days" }, remark));
     if (answer.partial) note.append(` These numbers are partial. ${describeMissing(answer)}`);
     if (answer.hints) note.after(el("p", { class: "notice", "data-testid": "change-hints" }, listHints([answer]).join(" ")));
     const line = (name, { before, after, effect }) => el("tr", {}, el("th", { scope: "row" }, name), [before === undefined ? "" : write(before), after === undefined ? "" : write(after), change(effect)].map((text) => el("td", { class: "number" }, text)));
@@ -41,6 +45,7 @@ export const explainChange = async (cell, { names: [from, to], ...question }) =>
         el("tbody", {}, members.map((each) => line(writerOf(known)(each.member), each)), others));
     });
     place.append(...tables(answer));
+    if (!place.children.length && !answer.left_out.length) place.append(el("p", { class: "small" }, "No level of this cube tells its members apart in this change."));
     if (!answer.left_out.length) return;
     const caption = (level) => cube.fields.get(level)?.caption ?? level;
     const show = async ({ target }, level) => {

@@ -1,5 +1,7 @@
 // The members with which one can be compared, the likely ones first. A time may have several levels, such as year and month.
 import { isTime } from "../model/derived.js";
+import { writeDays } from "../model/format.js";
+import { dateOf, filterOf } from "../period/period.js";
 import { askForPlan } from "../period/plan.js";
 import { membersOf } from "./cell.js";
 
@@ -11,6 +13,19 @@ const askForPartners = async (cube, { fields, layout }, members) => {
   const { date } = fields.get(rows.at(-1));
   const own = { ...layout, rows, columns: [], where: {}, only: [], period: { date } };
   return date ? askForPlan({ ...cube, fields }, own, undefined, { members }).then(({ partners }) => partners, () => []) : [];
+};
+
+// Nine days of July against all of June would look like a collapse. If the time `to` has only begun, returns {filter, remark, name}:
+// the filter that leaves as many days of the time `from`, a sentence about it, and these days. Otherwise it returns null.
+export const askForSameDays = async (cube, layout, from, to) => {
+  const date = Object.keys(to).map((level) => cube.fields.get(level).date).find(Boolean);
+  if (!date) return null;
+  const range = dateOf(cube, layout.period)?.name === date ? layout.period?.range : undefined;
+  const { sameDays } = await askForPlan(cube, { ...layout, rows: Object.keys(to), columns: [], period: { date, range } }, undefined, { members: to, since: from });
+  if (!sameDays) return null;
+  const taken = { ...layout.where, ...filterOf(cube, layout.period, layout.where), ...from };
+  const name = writeDays(sameDays.earlierDays);
+  return { filter: filterOf(cube, { date, range: sameDays.earlierDays }, taken), name, remark: `The later period has only ${writeDays(sameDays.days)}, so it is compared with ${name}.` };
 };
 
 // Returns {levels, others, rank} for a member of the rows or columns. `levels` are those in which the others differ from it, and each
