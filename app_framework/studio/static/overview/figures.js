@@ -31,7 +31,7 @@ const split = ({ rows, grouping }, hasTrend) => {
 };
 
 // Returns {queries, read} for the values of a layout in a period. `read` takes the answers, and returns {figures, days, earlierDays, notes}.
-// A figure is {field, total, grain, periods, values, earlierValues, change, latest, end}. `change` and `latest` are null, {now, before, days, earlierDays, name, earlierName, note} or {reason}.
+// A figure is {field, total, grain, periods, values, earlierValues, change, latest, end}. `change` and `latest` are null, {now, before, days, earlierDays, lastDay, name, earlierName, note} or {reason}.
 export const planFigures = (model, wanted, period, plan) => {
   const own = Object.entries(plan?.ofMeasures ?? {}).filter(([name]) => wanted.values.includes(name));
   const first = planAlike(model, { ...wanted, values: wanted.values.filter((name) => !own.some(([other]) => other === name)) }, period, plan);
@@ -84,7 +84,7 @@ const planAlike = (model, wanted, period, plan) => {
       const isCut = lacksDays(field, cube.fields) && answers.some(({ hints = [] }) => hints.some((hint) => !answers[0].hints?.includes(hint)));
       const valuesOf = ({ byDay }) => periods.map(({ day }) => byDay.get(day)?.[at] ?? empty);
       const [total, values] = [now.total[at] ?? empty, valuesOf(now).map((value, place) => (periods[place].isMissing ? null : value))];
-      const change = before ? { reason, note: earlierTotal.beginsLate && beginsLate, now: total, before: whole.total[at] ?? empty, days, earlierDays: earlierTotal.days, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : isCut ? { reason: say("Not compared. The earlier period ends on a day, and this figure has no days") } : explainGap(earlierTotal.gap)) } : null;
+      const change = before ? { reason, note: earlierTotal.beginsLate && beginsLate, now: total, before: whole.total[at] ?? empty, days, earlierDays: earlierTotal.days, lastDay: plan.endsEarly ? data.to : days.to, earlierName: `the ${COMPARISONS[period.compare]}`, ...(reason ? {} : isCut ? { reason: say("Not compared. The earlier period ends on a day, and this figure has no days") } : explainGap(earlierTotal.gap)) } : null;
       const readValue = ({ from }) => results.at(-1).byDay.get(from)?.[at] ?? empty;
       const latest = lastPeriods ? { now: lastPeriods.isMissing ? null : readValue(lastPeriods.now), before: readValue(lastPeriods.before), days: lastPeriods.now, earlierDays: lastPeriods.before, name: writePeriod(lastPeriods.now), earlierName: writePeriod(lastPeriods.before), note: lastPeriods.beginsLate && beginsLate, ...explainGap(lastPeriods.gap) } : null;
       return { field, total, grain, periods, values, earlierValues: before?.byDay.size && !isCut ? valuesOf(before).map((value, place) => (lacking.has(periods[place].day) ? null : value)) : null, change, latest };

@@ -17,8 +17,9 @@ const chosenIn = (filter) => {
 };
 
 const drawDifference = (difference, measure) => {
-  const text = Number(difference) ? `${difference > 0 ? "+" : ""}${writerOf({ ...measure, isDifference: true })(difference)}` : "";
-  return el("span", { class: "share difference", title: "Difference from master" }, text);
+  const number = writerOf({ ...measure, isDifference: true })(difference);
+  const text = !number || difference < 0 ? number : `${difference > 0 ? "+" : "\u00b1"}${number}`;
+  return el("span", { class: Number(difference) ? "share difference changed" : "share difference", title: "Difference from master" }, text);
 };
 
 export class Ranking {

@@ -8,6 +8,6 @@ import { scopeOf } from "../pivot/query/scope.js";
 export const explainFigure = (cube, layout, field, change, versions) => {
   const periods = [change.earlierDays, change.days];
   const [from, to] = periods.map((range) => filterOf(cube, { date: layout.period?.date, range }, layout.where));
-  const names = change.name ? [change.earlierName, change.name] : periods.map(writeDays);
+  const names = change.name ? [change.earlierName, change.name] : [change.earlierDays, { ...change.days, to: change.lastDay }].map(writeDays);
   return explainChange({ cube, measure: field, versions, number: change.now }, { names, from, to, ...scopeOf({ ...layout, period: null }, cube) });
 };

@@ -1,20 +1,22 @@
 // The questions that follow a number or a member: its rows, only this one, all others, split by something else.
 import { openMenu } from "../dom.js";
-import { baseOf, comparisonOf, isTime, versusOf } from "../model/derived.js";
+import { BRANCH, MASTER } from "../model/branches.js";
+import { baseOf, comparisonOf, isTime, versusBranchOf, versusOf } from "../model/derived.js";
 import { entryOf } from "../model/entries.js";
-import { isNumeric, nameOf, nameOfMembers, writerOf } from "../model/format.js";
+import { isNumeric, nameOf, nameOfMembers, writeDays, writerOf } from "../model/format.js";
+import { addComparedBranches, dropLostDifferences, toOneBranch } from "../model/scenario.js";
 import { withoutComparison } from "../period/comparison.js";
 import { COMPARISONS, dateOf, filterOf } from "../period/period.js";
 import { askForPlan } from "../period/plan.js";
 import { cohortsIn, levelsIn, scopeOf } from "../query/scope.js";
 import { Cell, membersOf, narrow } from "./cell.js";
-import { neighboursOf } from "./neighbours.js";
+import { askForSameDays, neighboursOf } from "./neighbours.js";
 
 const UNSORTED = { sort: null, toggled: [], opened: [], depth: null, top: null, totals: true };
 const without = (members, levels) => Object.fromEntries(Object.entries(members).filter(([level]) => !levels.includes(level)));
 
 export class Questions {
-  // `act` has change(layout), say(text), versions(), showRows(cell, cube), prove(cell) and explain(cell, question).
+  // `act` has change(layout), say(text), versions(), showRows(cell, cube), prove(cell) and explain(number, question), see change.js.
   // For a user who may plan, it also has editRows(cell, cube, place).
   constructor(cube, table, act) {
     Object.assign(this, { cube, table, act });
@@ -62,24 +64,32 @@ export class Questions {
   #narrow(alternatives, layout = this.#layout) {
     const isLost = (name) => cohortsIn(layout, this.cube).length > 0 && comparisonOf(name, this.cube.fields);
     const values = [...new Set(layout.values.map((name) => (isLost(name) ? baseOf(name) : name)))];
-    return narrow({ ...layout, values }, alternatives, this.cube);
+    return dropLostDifferences(narrow({ ...layout, values }, alternatives, this.cube), this.cube.fields);
+  }
+
+  #narrowTo(members) {
+    return this.#narrow([addComparedBranches(members, this.#layout, this.cube.fields)]);
   }
 
   // A filter by a value looks at the total of a row, which other columns no longer add to.
   #keep(members) {
     const { columns, having } = this.#layout;
-    this.act.change({ ...this.#narrow([members]), toggled: [], having: columns.some((level) => Object.hasOwn(members, level)) ? {} : having });
+    this.act.change({ ...this.#narrowTo(members), toggled: [], having: columns.some((level) => Object.hasOwn(members, level)) ? {} : having });
   }
 
   #split(place, members, value = this.#layout.values[0]) {
-    const layout = this.#narrow([members]);
+    const layout = this.#narrowTo(members);
     const measure = baseOf(value);
     const values = [...(layout.values.includes(measure) ? [] : [measure]), ...layout.values.filter((name) => !/~(previous:|row$)/.test(name))];
     const date = dateOf(this.cube, layout.period)?.name;
     const levels = [...this.cube.fields.values()].filter((field) => field.role === "level" && (field.visible || (field.grain && field.date === date)) && !Object.hasOwn(members, field.name));
     const split = ({ name, grain, ranges }) => () => {
-      const columns = layout.columns.filter((each) => !Object.hasOwn(members, each) && each !== name);
-      this.act.change({ ...layout, ...UNSORTED, values, rows: [name], columns, having: {}, all: layout.all.filter((each) => columns.includes(each)), sort: grain || ranges ? null : { by: measure, at: [], descending: true } });
+      const others = layout.columns.filter((each) => !Object.hasOwn(members, each) && each !== name);
+      // A difference from master needs both branches in the table.
+      const isCompared = name !== BRANCH && values.some((each) => versusBranchOf(each, this.cube.fields));
+      const columns = isCompared && !others.includes(BRANCH) ? [BRANCH, ...others] : others;
+      const at = isCompared && Object.hasOwn(members, BRANCH) ? [members[BRANCH]] : [];
+      this.act.change({ ...layout, ...UNSORTED, values, rows: [name], columns, having: {}, all: layout.all.filter((each) => columns.includes(each)), sort: grain || ranges ? null : { by: measure, at, descending: true } });
     };
     const captionOf = ({ caption, grain }) => (grain && this.cube.dates.length === 1 ? `Time by ${grain}` : caption);
     openMenu(place, "Split by", levels.map((level) => [captionOf(level), split(level)]));
@@ -125,16 +135,20 @@ export class Questions {
     const isTimed = (level) => Object.hasOwn(members, level) && isTime(cube.fields.get(level));
     const place = ["rows", "columns"].find((each) => layout[each].some(isTimed));
     if ((value !== cell.measure.name && !versusOf(value)) || !isNumeric(cell.measure.type)) return null;
-    const scope = (next, levels) => scopeOf({ ...narrow(next, [without(members, levels)], cube), values: [cell.measure.name], having: {} }, cube);
+    const { branch = null, version: versions } = cell.request();
+    const own = { ...toOneBranch(layout), branch: branch === MASTER ? null : branch, values: [cell.measure.name], having: {} };
+    const explained = { cube, measure: cell.measure, versions, number: cell.number };
+    const scope = (next, levels) => scopeOf(narrow(next, [without(members, [...levels, BRANCH])], cube), cube);
     if (!place) {
       const { period } = layout;
       const isPlain = period?.range && !cohortsIn(layout, cube).length && !levelsIn(layout).some((level) => cube.fields.get(level)?.date && !layout.rows.includes(level) && !layout.columns.includes(level));
       if (!isPlain) return null;
       return () => Object.entries(COMPARISONS).map(([compare, name]) => [`The ${name}`, async () => {
-        const plan = await askForPlan(cube, { ...layout, period: { ...period, compare } }).catch(({ message }) => this.act.say(message));
+        const plan = await askForPlan(cube, { ...own, values: layout.values, period: { ...period, compare } }).catch(({ message }) => this.act.say(message));
         if (!plan) return;
         const [from, to] = [{ ...period, range: plan.earlier.days }, period].map((each) => filterOf(cube, each));
-        this.act.explain(cell, { names: [name[0].toUpperCase() + name.slice(1), "This period"], from, to, ...scope({ ...layout, period: null }, []) });
+        const remark = `${writeDays(plan.days)} is compared with ${writeDays(plan.earlier.days)}.${plan.endsEarly ? " The data ends within the period, so the earlier one ends at the same point." : ""}`;
+        this.act.explain(explained, { names: [name[0].toUpperCase() + name.slice(1), "This period"], remark, from, to, ...scope({ ...own, period: null }, []) });
       }]);
     }
     if (versusOf(value)) return null;
@@ -146,7 +160,17 @@ export class Questions {
       const found = whole.slice(path.length).reduce((parent, member) => parent?.children.get(member), other.place);
       return place === "rows" ? this.#hint(grid, found, column.member, column.measure) : this.#hint(grid, row, found, column.measure);
     };
-    const explain = ({ members: from }) => () => this.act.explain(cell, { names: [from, to].map((each) => this.#names(each)), from, to, ...scope(layout, levels) });
+    const writeQuestion = async ({ members: from, place: other }) => {
+      const same = await askForSameDays(cube, own, from, to);
+      const isIncomplete = grid.marks?.isIncomplete(row, column.member) || grid.marks?.isMarked(place, other);
+      const remark = same?.remark ?? (isIncomplete ? grid.marks.notes.join(" ") : "");
+      return { names: [same?.name ?? this.#names(from), this.#names(to)], remark, from: { ...from, ...same?.filter }, to, ...scope(own, levels) };
+    };
+    const explain = (other) => () => {
+      const question = writeQuestion(other);
+      question.catch(() => {}); // the dialog shows it, once its script is there
+      this.act.explain(explained, question);
+    };
     if (!others.length) return null;
     return async () => (await rank(cube)).filter((other) => other.place).map((other) => [this.#names(other.members), explain(other), () => hintOf(other)]);
   }

@@ -6,6 +6,7 @@ import { hasLevel } from "../model/fields.js";
 import { dateOf, filterOf, wordsOf } from "../period/period.js";
 import { askForPlan } from "../period/plan.js";
 import { compare, isNumeric, writerOf } from "../model/format.js";
+import { nameFile } from "../model/scenario.js";
 import { describeMissing } from "../query/answer.js";
 import { post } from "../query/queries.js";
 import { loadStyles } from "../style_sheets.js";
@@ -105,7 +106,7 @@ export const showRows = async ({ title, source }, name) => {
     });
   };
   const button = (text, work) => el("button", { type: "button", onclick: ({ currentTarget }) => act(work, currentTarget) }, text);
-  files.append(button("Columns\u2026", chooseColumns), button("Save as CSV", async () => save(await csv(), `${cube.name} rows.csv`)), button("Save for Excel", async () => save(await workbook(), `${cube.name} rows.xlsx`)));
+  files.append(button("Columns\u2026", chooseColumns), button("Save as CSV", async () => save(await csv(), nameFile(`${cube.name} rows`, "csv", source.branch))), button("Save for Excel", async () => save(await workbook(), nameFile(`${cube.name} rows`, "xlsx", source.branch))));
   document.body.append(dialog);
   dialog.showModal();
   await act(async () => {
