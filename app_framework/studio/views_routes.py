@@ -19,13 +19,18 @@ from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.embed.dashboards import check_change
 from app_framework.studio.properties import StudioProperties
 from app_framework.studio.views_file import ViewChanges, ViewsFile
-from app_framework.web.access import access_of
+from app_framework.web.access import AccessCheck, access_of
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.request_body import JsonBody
 from app_framework.web.pages import json_page
 
 _DOCUMENTS = f"/databases/{VIEWS_DATABASE}/docs/views"
 """The address of views in a database. Its access rules also hold for the file."""
+
+
+def may_change_views(access: AccessCheck) -> bool:
+    """Return whether a user may save, rename and delete shared views."""
+    return access.may("PUT", _DOCUMENTS)
 
 
 def add_file_routes(router: APIRouter, path: Path | None, on_change: Callable[[], Awaitable[None]]) -> None:

@@ -235,6 +235,8 @@ def test_a_reader_tells_a_private_copy_from_the_shared_one(chromium: Browser, st
             links.nth(at).click()
             expect(card(page, "Items")).to_have_attribute("data-wide", wide)
             expect(page.get_by_test_id("view")).to_have_text("Monday" + "In this browser" * at + "SaveSave as\u2026")
+        find_button(page, "More").click()
+        expect(page.get_by_role("menuitem")).to_have_text(["Copy link", "Print"])
         choose(page, "Options of Items", "Show as key figure")
         find_button(page, "Save").click()
         expect_failure(page, "This browser has a dashboard “Monday” already")
@@ -351,10 +353,11 @@ def test_open_pages_list_what_was_saved_elsewhere(page: Page, store: Store) -> N
 
 
 def test_an_open_pivot_lists_a_new_branch(page: Page, store: Store) -> None:
-    Pivot(page, store.url).open()
+    pivot = Pivot(page, store.url).open()
     store.http.post("/database/branches", json={"name": "plan"}).raise_for_status()
     come_back(page)
     expect(page.get_by_test_id("branch").get_by_role("option")).to_have_text(["Branch: master", "Branch: plan"])
+    expect(pivot.field("Branch")).to_be_visible()
     store.http.delete("/database/branches/plan").raise_for_status()
     come_back(page)
     expect(page.get_by_test_id("branch")).to_be_hidden()

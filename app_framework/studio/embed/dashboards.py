@@ -6,6 +6,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import parse_qs, unquote_plus
 
@@ -87,7 +88,8 @@ def check_change(
         known = set(_list_faults(name, groups, before, rules, manager))
         if not any(view.cube == DASHBOARDS and view.name == name for view in (*before, *after)):
             continue  # its fault suggests similar names, which may change
-        for reason in (*_list_faults(name, groups, after, rules, manager), *_list_renamed_cards(name, before, after)):
+        faults = _list_faults(name, groups, after, rules, manager)
+        for reason in chain(faults, _list_renamed_cards(name, before, after)):
             if reason not in known:
                 text = f"Customers see the dashboard {name!r} (studio.embed.dashboards), so nothing was changed."
                 raise HTTPException(400, f"{text} After this change, {reason}")
@@ -100,7 +102,7 @@ def _list_renamed_cards(name: str, before: Sequence[SavedView], after: Sequence[
     if dashboard := views.get((DASHBOARDS, name)):
         for card in list_cards(dashboard):
             if (card.cube, card.view) in lost:
-                yield f"its card {card.view!r} has another title, but `texts` and `onSelect` of your pages use this one."
+                yield f"its card {card.view!r} has another title than `texts` and `onSelect` of your pages expect."
 
 
 def _list_faults(
@@ -117,6 +119,7 @@ def _list_faults(
     for cube, view, layout in cards:
         if view is not None and (cube, view) not in known:
             yield f"studio.views-file lacks the view {view!r} of cube {cube!r}, which one of its cards shows."
+            continue
         for group in groups:
             if rules is not None and not any(group in rule.groups for rule in rules.by_cube.get(cube, ())):
                 yield (

@@ -43,7 +43,7 @@ export class Controls {
     this.period = new PeriodControl(cube, (next) => change(withPeriod(page.layout, next, cube)), { hasFold: false });
     one("time").replaceWith(this.period.element);
     this.openView = new OpenView(cube, {
-      show: async (view, base) => change({ ...(view.old ? await page.fromPerspective(view.old) : await page.besideModel(fromHash(view.layout))), view: view.name, base }),
+      show: async (view, base) => change({ ...await page.besideModel(fromHash(view.layout)), view: view.name, base }),
       name: (view, base) => change({ ...page.layout, view, base }, { isStep: false }),
       say: tell,
     });
@@ -86,8 +86,8 @@ export class Controls {
   async #takeNews({ versions, problem, away: isAway, isBack }) {
     const away = one("away");
     if (isAway) {
-      const isThere = await request("/studio/status").then(({ ok }) => ok, () => false);
-      away.textContent = isThere ? "Live updates are paused, perhaps because too many pages are open. Retrying automatically." : `The node cannot be reached. The table is from ${this.lastSeen.toLocaleTimeString()}; retrying automatically.`;
+      const { ok: isThere, status } = await request("/studio/status", { isPoll: true }).catch(() => ({}));
+      away.textContent = isThere ? "Live updates are paused, perhaps because too many pages are open. Retrying automatically." : `${status === 401 ? "Your session has ended." : "The node cannot be reached."} The table is from ${this.lastSeen.toLocaleTimeString()}; retrying automatically.`;
     } else this.lastSeen = new Date();
     away.hidden = !isAway || this.follower.isOpen;
     const { layout, shown, refresh } = this.page;
@@ -148,7 +148,10 @@ export class Controls {
     onChoice("top", (top, { sort, top: before }) => ({ top: top && Number(top), sort: before !== null ? sort : sort?.by ? { ...sort, descending: true } : null }));
     onChoice("charts", (chart) => ({ chart }));
     onChoice("branch", (branch) => ({ branch }));
-    offerBranches(cube, one("branch"), () => page.renew(page.layout));
+    offerBranches(cube, one("branch"), (hasNewField) => {
+      if (hasNewField) this.panel.build();
+      this.update(page.layout);
+    });
     onChoice("zone", (zone) => ({ zone }));
     one("top").append(...TOPS.map((top) => new Option(`Top ${top}`, top)));
     one("charts").append(...Object.entries(CHARTS).map(([kind, name]) => new Option(name, kind)));

@@ -19,13 +19,15 @@ export class FieldPanel {
   // edit or add a field of the reader, and `act.deleteField(name)` deletes one. `act.model(name)` edits the model or a field of it.
   constructor(cube, tree, shelves, act) {
     Object.assign(this, { cube, tree, shelves, act, isInferred: cube.inferred.includes(cube.name) });
-    this.#build();
+    this.build();
+    rove(this.tree, "summary, .pick, .how, .adders button");
+    rove(this.shelves, "button");
     for (const place of PLACES) this.#acceptDrops(place);
   }
 
   // ---- the tree ----
 
-  #build() {
+  build() {
     const { dimensions, measures, fields } = this.cube;
     const search = el("input", { type: "search", placeholder: "Search fields", "aria-label": "Search fields", autocomplete: "off", oninput: () => this.#search(search.value) });
     const isOpen = [...fields.values()].filter(({ visible }) => visible).length <= FEW_FIELDS;
@@ -49,8 +51,6 @@ export class FieldPanel {
     const adders = el("div", { class: "adders" }, adder("New measure\u2026", () => this.act.measure()), [...fields.values()].some(hasRanges) && adder("New ranges\u2026", ({ currentTarget }) => this.#chooseNumber(currentTarget)));
     this.tree.replaceChildren(search, el("div", { class: "tree" }, ...groups.toSpliced(1, 0, this.own), this.nothing), adders);
     if (this.isInferred) this.tree.append(el("div", { class: "adders" }, adder("Edit model\u2026", () => this.act.model())));
-    rove(this.tree, "summary, .pick, .how, .adders button");
-    rove(this.shelves, "button");
     search.addEventListener("keydown", (event) => {
       if (event.key !== "ArrowDown") return;
       event.preventDefault();

@@ -8,15 +8,15 @@ import { entryOf } from "../model/entries.js";
 const isSame = (one, other) => JSON.stringify(one) === JSON.stringify(other);
 
 const listDifferences = (own, shown) => {
-  const pairs = Object.entries(shown ?? {}).map(([key, value]) => [key, [value, ...(Object.hasOwn(own ?? {}, key) ? [own[key]] : [])]]);
-  return Object.fromEntries(pairs.filter(([key]) => !isSame(entryOf(shown, key), entryOf(own ?? {}, key))));
+  const different = Object.entries(shown).filter(([key, value]) => !isSame(value, entryOf(own, key)));
+  return Object.fromEntries(different.map(([key, value]) => [key, Object.hasOwn(own, key) ? [value, own[key]] : [value]]));
 };
 
 // Returns the `borrowed` for the layout of a view, and the one that its card shows.
 export const findBorrowed = (own, shown) => {
   const parts = {
     where: listDifferences(own.where, shown.where),
-    period: listDifferences(own.period, shown.period),
+    period: listDifferences(own.period ?? {}, shown.period ?? {}),
     data: listDifferences({ branch: own.branch }, { branch: shown.branch }),
   };
   return Object.fromEntries(Object.entries(parts).filter(([, part]) => Object.keys(part).length));

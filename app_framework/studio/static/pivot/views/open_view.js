@@ -103,7 +103,7 @@ export class OpenView {
 
   #isStored(view, layout) {
     try {
-      return !view.old && this.write(this.read(view.layout) ?? layout) === this.write(layout);
+      return this.write(this.read(view.layout) ?? layout) === this.write(layout);
     } catch {
       return false; // it is damaged, and Save repairs it
     }
@@ -182,7 +182,7 @@ export class OpenView {
   }
 
   mayChange(view) {
-    return !view.isShared || this.cube.may_change_views !== false;
+    return !view.isShared || this.cube.may_change_views;
   }
 
   async rename(view) {
@@ -210,7 +210,7 @@ export class OpenView {
           this.#fail(`The ${describeView(view)} is still deleted. ${message}`, [["Try again", undo]]);
         }
       };
-      this.act.say(`The ${describeView(view)} is deleted.`, view.old ? [] : [["Undo", undo]]);
+      this.act.say(`The ${describeView(view)} is deleted.`, [["Undo", undo]]);
     });
   }
 
