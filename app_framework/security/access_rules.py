@@ -152,8 +152,6 @@ _RELEASED_DEFAULTS: tuple[AccessRule, ...] = (
     AccessRule("/sql", Role.READER, frozenset({"POST"})),
     AccessRule("/cubes/*/distribution/**", Role.READER, READS),
     AccessRule("/cubes/*/distribution/**", Role.ADMIN),
-    AccessRule("/studio/cubes/*/queries", Role.READER, frozenset({"POST"})),
-    AccessRule("/studio/cubes/*/export", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/workbook", Role.READER, frozenset({"POST"})),
     AccessRule("/studio/cubes/*/application", Role.ADMIN),  # it writes a file on the node
     AccessRule("/databases/**", Role.READER, READS),
@@ -208,7 +206,7 @@ VIEWS_DATABASE = "Studio"
 """The document database with the named views of the Studio, whose filters contain members of all cubes."""
 _CONTENT_DEPTH = len(["", "databases", "*", "docs", "**"]) - 1
 _WRITES = frozenset({"DELETE", "PATCH", "POST", "PUT"})
-_NUMBERS = frozenset({"query", "stream", "drillthrough", "explain-change", "export", "period", "prove", "verify"})
+_NUMBERS = frozenset({"query", "stream", "drillthrough", "explain-change", "period", "prove", "verify"})
 """The last steps of the routes that return values or rows of a cube."""
 
 

@@ -66,7 +66,8 @@ def test_every_link_of_every_page_stays_below_the_prefix(url: str) -> None:
         assert created.headers["location"] == f"{PREFIX}/databases/Links/topology"
         browser.put("/databases/Links/docs/users/1", json={"@collection": "Users"}).raise_for_status()
         missing = ["/studo", "/assets/none.js", "/studio/databases/None"]
-        waiting = [PREFIX + path for path in ("/login", "/login/sessions", "/studio/views", "/studio/cubes", *missing)]
+        pages = ("/login", "/login/sessions", "/studio/dashboards", "/studio/cubes")
+        waiting = [PREFIX + path for path in (*pages, *missing)]
         seen = set(waiting)
         while waiting:
             page = browser.get(httpx.URL(url).join(path := waiting.pop()))

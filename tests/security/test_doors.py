@@ -173,7 +173,7 @@ def test_an_access_rule_for_a_cube_protects_it_on_every_route_that_reads_it() ->
     numbers = AccessRules([AccessRule("/cubes/pay/query", ADMIN)])
     for route in ("GET /cubes/pay/query", "WEBSOCKET /cubes/pay/stream", "POST /cubes/pay/drillthrough"):
         assert numbers.needs(*route.split()) is ADMIN
-    assert numbers.needs("POST", "/studio/cubes/pay/export") is ADMIN
+    assert numbers.needs("POST", "/studio/cubes/pay/period") is ADMIN
     assert numbers.needs("GET", "/cubes/pay") is numbers.needs("GET", "/studio/cubes/pay") is READER
     described = AccessRules([AccessRule("/cubes/pay", WRITER, frozenset({"GET"}))])
     assert described.needs("HEAD", "/cubes/pay") is described.needs("GET", "/studio/cubes/pay") is WRITER
@@ -212,7 +212,6 @@ SPADE = [
     ("GET /databases/Spade/docs/", ADMIN),
     ("GET /cubes/pay", ADMIN),
     ("POST /cubes/pay/query", ADMIN),
-    ("POST /studio/cubes/pay/export", ADMIN),
     ("POST /studio/cubes/pay/period", ADMIN),
     ("POST /studio/cubes/pay/periods", ADMIN),
     ("POST /cubes/flights/query", READER),
@@ -276,5 +275,5 @@ def test_rules_can_require_a_group_besides_or_instead_of_a_role() -> None:
     assert missing == dict(zip(missing, (["hr"], [], ["hr"], []), strict=True))
     assert rules.missing_groups(["sales"], "POST", "/databases/hr/query") == {"hr"}
     assert rules.missing_groups(["hr"], "POST", "/cubes/salaries/query") == frozenset()
-    assert rules.missing_groups([], "POST", "/studio/cubes/salaries/export") == {"hr", "board"}
+    assert rules.missing_groups([], "POST", "/studio/cubes/salaries/period") == {"hr", "board"}
     assert [rules.needs(method, "/databases/hr") for method in ("GET", "DELETE")] == [Role.READER, Role.ADMIN]

@@ -152,7 +152,6 @@ def test_the_walk_would_find_the_cube(node: ApplicationContext) -> None:
         "POST /cubes/salaries/drillthrough",
         "POST /cubes/salaries/explain",
         "POST /cubes/salaries/query",
-        "POST /studio/cubes/salaries/queries",
     }
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import base64
 import csv
-import json
 import re
 from calendar import month_name
 from collections.abc import Iterator
@@ -438,21 +436,7 @@ def test_back_forward_and_a_link_show_their_table(pivot: Pivot) -> None:
     expect(pivot.table.locator("tbody tr[data-line]")).to_have_count(8)
 
 
-def test_links_from_before_open_in_the_new_page(pivot: Pivot) -> None:
-    """They hold a layout of Perspective."""
-    layout = {
-        "plugin": "Datagrid",
-        "group_by": ["item"],
-        "split_by": ["version"],
-        "columns": ["lines", None],
-        "filter": [["month", ">=", "2"], ["city", "in", ["Oslo", "Rome"]]],
-        "sort": [["lines", "desc"]],
-    }
-    text = base64.b64encode(json.dumps(layout).encode()).decode()
-    pivot.page.goto("about:blank")
-    pivot.page.goto(f"{pivot.url}#layout={text.replace('=', '%3D')}")
-    pivot.shows(("Total", "3", "1", "2"), ("cup", "2", "1", "1"), ("tea", "1", "", "1"))
-    expect(pivot.page).to_have_url(re.compile(r"#rows=item&columns=version&values=lines&where="))
+def test_a_link_that_cannot_be_read_shows_the_first_layout(pivot: Pivot) -> None:
     pivot.page.goto("about:blank")
     pivot.page.goto(f"{pivot.url}#layout=nonsense")
     pivot.says("cannot be read")

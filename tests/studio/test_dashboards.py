@@ -91,8 +91,9 @@ def test_a_reload_shows_the_changes_of_a_colleague(page: Page, chromium: Browser
         expect(theirs.get_by_role("button", name="Replace it")).to_be_visible()
 
 
-def test_a_link_of_an_earlier_release_shows_its_views(page: Page, url: str) -> None:
-    page.goto(f"{url}/studio/views#show=sales/By%20item%2C%202025%2FI,sales/Gone&where=%7B%22year%22%3A2024%7D")
+def test_a_missing_view_leaves_the_other_cards_alone(page: Page, url: str) -> None:
+    cards = [{"cube": "sales", "view": name} for name in ("By item, 2025/I", "Gone")]
+    open_dashboard(page, url, cards=cards, where={"year": 2024})
     total = sum(sale.amount for sale in SALES if sale.day.year == 2024)
     expect(card(page, "By item, 2025/I").locator("tbody tr").first).to_contain_text(f"Total{total:,}")
     expect(card(page, "Gone")).to_contain_text("has been deleted")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -66,7 +65,7 @@ def test_the_page_creates_the_database_of_views_again_after_it_was_deleted(tmp_p
     with runner.run() as context, Client(context) as client:
 
         def has_views() -> bool:
-            return bool(client.get("/studio/views?format=json").json()["has_views"])
+            return bool(client.get("/studio/dashboards?format=json").json()["has_views"])
 
         assert not has_views()
         assert client.post("/databases", json={"name": "Studio"}).status_code == 201
@@ -124,16 +123,6 @@ def test_the_twin_says_what_a_pivot_can_be_made_of(client: Client) -> None:
     assert {measure["name"]: measure["format"] for measure in twin["measures"]}["revenue"] == "#,##0.00"
 
 
-def test_the_twin_has_a_layout_that_becomes_queries(client: Client) -> None:
-    """Programs of earlier versions begin with it."""
-    twin = client.get("/studio/cubes/sales?format=json").json()
-    assert (twin["cube"], twin["layout"]["group_by"]) == ("sales", ["city"])
-    assert [column["name"] for column in twin["columns"] if column["role"] == "measure"][-1] == "first_day"
-    (query,) = client.post(twin["queries"], json=twin["layout"]).json()["queries"]
-    assert client.post("/cubes/sales/query", json=query).status_code == 200
-    assert client.post(twin["export"], json=twin["layout"]).text.startswith("city,lines,")
-
-
 @pytest.mark.slow
 def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
     """Scripts and styles only from this node, none in the page itself, and every link works."""
@@ -156,50 +145,6 @@ def test_the_page_is_small(client: Client) -> None:
     page = client.get("/studio/cubes/sales")
     files = set(re.findall(r'(?:src|href)="(/assets/[^"]+)"', page.text))
     assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 216_000
-
-
-@pytest.mark.parametrize(
-    ("layout", "queries"),
-    [
-        (
-            {"group_by": ["city"], "columns": ["items"], "sort": [["items", "desc"]]},
-            [
-                {
-                    "measures": ["items"],
-                    "levels": ["city"],
-                    "order": [{"by": "items", "descending": True}],
-                    "totals": "all",
-                }
-            ],
-        ),
-        (
-            {"group_by": ["city"], "split_by": ["month"], "columns": ["items"], "split_rollup_mode": "rollup"},
-            [
-                {"measures": ["items"], "levels": ["month", "city"], "totals": "all"},
-                {"measures": ["items"], "levels": ["city"], "totals": "all"},
-            ],
-        ),
-        (
-            {"columns": ["lines"], "filter": [["month", ">=", "2"]]},
-            [{"measures": ["lines"], "levels": [], "where": {"month": {"from": 2}}}],
-        ),
-    ],
-)
-def test_a_layout_is_translated_into_queries(
-    client: Client, layout: dict[str, Any], queries: list[dict[str, Any]]
-) -> None:
-    """Which a program can send as they are; the first has the cells, the others are totals of the split."""
-    told = client.post("/studio/cubes/sales/queries", json=layout).json()["queries"]
-    assert told == queries
-    assert [client.post("/cubes/sales/query", json=query).status_code for query in told] == [200] * len(told)
-
-
-def test_a_layout_with_an_error_is_a_problem(client: Client) -> None:
-    """As everywhere."""
-    answer = client.post("/studio/cubes/sales/queries", json={"columns": ["lins"]})
-    assert (answer.status_code, answer.json()["code"]) == (400, "INVALID_QUERY")
-    assert "Did you mean: lines" in answer.json()["detail"]
-    assert client.post("/studio/cubes/sales/queries", json=[1]).status_code == 400
 
 
 @pytest.mark.slow

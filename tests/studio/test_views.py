@@ -59,11 +59,11 @@ def test_views_of_a_node_are_on_one_page_with_shared_filters(tmp_path: Path, chr
 
 
 def test_without_document_databases_the_browser_keeps_views(tmp_path: Path, chromium: Browser) -> None:
-    """Those from the time of Perspective too; until they are deleted."""
-    old = {"Old": {"group_by": ["version"], "columns": ["lines"]}}
+    """Also those that an earlier release has stored; until they are deleted."""
+    old = {"Old": "#rows=version&values=lines"}
     with shop(tmp_path).run() as context, window(chromium) as page:
         pivot = Pivot(page, context.addresses["http"]).open(rows=["item"], values=["lines"])
-        key = f"app-framework/pivot/{context.application_name}/sales"
+        key = f"app-framework/views/{context.application_name}/sales"
         page.evaluate("([key, views]) => localStorage.setItem(key, views)", [key, json.dumps(old)])
         save(pivot, "Lines")
         pivot.open()

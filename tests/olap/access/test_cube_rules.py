@@ -110,7 +110,7 @@ def test_no_route_shows_what_a_user_must_not_read(node: ApplicationContext) -> N
                 shown.add(request.partition(" {")[0].partition(" [")[0].partition("?")[0])
     for cube in ("sales", "world"):
         assert {f"GET /cubes/{cube}/members", f"POST /cubes/{cube}/drillthrough"} <= shown
-        assert {f"GET /cubes/{cube}/query", f"POST /cubes/{cube}/query", f"POST /studio/cubes/{cube}/export"} <= shown
+        assert {f"GET /cubes/{cube}/query", f"POST /cubes/{cube}/query"} <= shown
         assert f"POST /cubes/{cube}/explain-change" in shown
 
 

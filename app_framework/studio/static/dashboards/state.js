@@ -4,7 +4,7 @@
 //
 // A card shows a saved `view`, or has a `layout` and a `title` of its own. `as` is one of DISPLAYS, and `wide` gives it twice the room.
 // `base` is the version of the stored dashboard that the address began from, see open_view.js.
-// An address with nothing but a name opens the stored dashboard. Earlier releases wrote `#show=flights/Delays,flights/By%20month`.
+// An address with nothing but a name opens the stored dashboard.
 import { COMPARED, isObject, readState, writeState } from "../overview/address.js";
 
 const TITLES_NAMED_MAX = 3; // in the summary of a dashboard
@@ -30,8 +30,6 @@ export const writeDashboard = (state) => writeState(state, BLANK);
 // Throws an error if the address is damaged.
 export const readDashboard = (hash) => {
   const state = readState(hash, BLANK);
-  const shown = /[#&]show=([^&]*)/.exec(hash)?.[1].split(",").filter(Boolean).map((key) => key.split("/").map(decodeURIComponent));
-  if (shown) state.cards = shown.map(([cube, view]) => ({ cube, view }));
   if (!Array.isArray(state.cards) || !(state.name === null || isText(state.name))) throw new Error("Its cards or its name are damaged.");
   const faulty = state.cards.findIndex(findFault);
   if (faulty >= 0) throw new Error(`Card ${faulty + 1} ${findFault(state.cards[faulty])}.`);

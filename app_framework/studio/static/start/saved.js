@@ -36,8 +36,7 @@ export const drawSaved = async (captions) => {
   const dashboards = saved.filter(({ cube }) => cube === DASHBOARDS).map(drawDashboard);
   if (!dashboards.length) dashboards.push(drawLink(addressOfPath(PAGE), "Create a dashboard", "Key figures, charts and tables on one page"));
   sections.push(drawList("Dashboards", dashboards));
-  // Only the page of its cube can convert an `old` view.
-  const views = saved.filter(({ cube, old }) => cube !== DASHBOARDS && !old);
+  const views = saved.filter(({ cube }) => cube !== DASHBOARDS);
   if (views.length) sections.push(drawList("Saved views", views.map((view) => drawView(view, captions.get(view.cube) ?? view.cube))));
   return sections;
 };

@@ -60,7 +60,7 @@ const borrowFields = (cube, layout, name) => {
 
 // A measure of the model would take the place of the one that a view defines under the same name.
 const checkViews = async (cube, added) => {
-  for (const view of (await listViews(cube, [cube.name], () => {})).filter(({ old }) => !old)) {
+  for (const view of await listViews(cube, [cube.name], () => {})) {
     const define = fromHash(view.layout)?.define ?? {};
     const [name] = added.find(([each, { formula }]) => formula !== undefined && Object.hasOwn(define, each) && define[each].formula !== formula) ?? [];
     if (name) throw new Error(`The view \u201c${view.name}\u201d has another field \u201c${name}\u201d. Choose a different name.`);

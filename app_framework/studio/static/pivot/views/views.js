@@ -17,7 +17,6 @@ const toDocument = ({ cube, name, layout }) => ({ Name: name, Cube: cube, Layout
 
 // Kept by application, because two nodes on one address must not show each other's.
 const keyOf = (application, cube) => `app-framework/views/${application}/${cube}`;
-const oldKeyOf = (application, cube) => `app-framework/pivot/${application}/${cube}`;
 const read = (key) => {
   try {
     return JSON.parse(localStorage.getItem(key)) ?? {};
@@ -101,12 +100,7 @@ const readShared = async (node, cubes) => {
   }
 };
 
-const readPrivate = (application, cube) => {
-  const views = Object.entries(read(keyOf(application, cube))).map(([name, layout]) => ({ name, cube, layout, isShared: false }));
-  // Layouts of Perspective, from the time when it drew the page.
-  const old = Object.entries(read(oldKeyOf(application, cube))).map(([name, layout]) => ({ name, cube, old: layout, isShared: false }));
-  return [...views, ...old.filter(({ name }) => !views.some((view) => view.name === name))];
-};
+const readPrivate = (application, cube) => Object.entries(read(keyOf(application, cube))).map(([name, layout]) => ({ name, cube, layout, isShared: false }));
 
 // Returns the views of some cubes by name: {name, cube, layout, isShared}. `layout` is the part of an address after its `#`.
 // If the shared ones cannot be read, `told` gets a sentence. Without it, an error is thrown.
@@ -123,10 +117,8 @@ export const listViews = async (node, cubes, told) => {
 
 const writePrivate = ({ application }, { cube, name, layout }) => write(keyOf(application, cube), { ...read(keyOf(application, cube)), [name]: layout });
 const deletePrivate = ({ application }, { cube, name }) => {
-  for (const key of [keyOf(application, cube), oldKeyOf(application, cube)]) {
-    const { [name]: _, ...others } = read(key);
-    write(key, others);
-  }
+  const { [name]: _, ...others } = read(keyOf(application, cube));
+  write(keyOf(application, cube), others);
 };
 
 const savePrivate = (node, view, known) => {
