@@ -2,7 +2,7 @@
 
 The engine does not keep the digits of numbers, and ignores names that it does not expect. So the first lines propose
 a shape, and a regular expression finds the lines that differ from it. Those extend the shape. A file that the engine
-might read differently from `json_rows.py` is converted like any other.
+might read differently from `json_rows.py` is converted like any other. A list of objects is copied as lines first.
 """
 
 # ruff: noqa: S608 - names are quoted, texts are literals
@@ -12,8 +12,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
-from itertools import islice
+from dataclasses import dataclass, field, replace
+from graphlib import CycleError, TopologicalSorter
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -23,6 +24,7 @@ from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.quoting import literal, literal_or_null, quote
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.database.parsing.flattening import SAMPLE_OBJECTS, Flattener, KeyPath
+from app_framework.database.parsing.json_list import copy_as_lines
 from app_framework.database.parsing.json_rows import JsonNumber
 from app_framework.database.parsing.text_file import FILE_NUMBER, ROW, TextFile, literal_path, select_by_file
 
@@ -47,7 +49,9 @@ _SCALARS = {
     "long": r"-?(?:0|[1-9][0-9]{0,14})(?:\.[0-9]+(?:e[-+][0-9]{2})?|e[-+][0-9]{2})",
 }
 _FRACTION = re.compile(_SCALARS["fraction"])
-_LONG_NUMBERS = r"[ :,\[-]([0-9.]{17,}(?:e[-+][0-9]+)?)"
+_SPACE = r"[ \t]*"
+_COMMA = f"{_SPACE},{_SPACE}"
+_LONG_NUMBERS = r"[ \t:,\[-]([0-9.]{17,}(?:e[-+][0-9]+)?)"
 
 
 class _IrregularError(Exception):
@@ -93,11 +97,13 @@ class _Shape:
     kinds: set[str] = field(default_factory=set)  # keys of `_SCALARS`
     members: dict[str, _Shape] | None = None  # the values in objects, if there are any
     items: _Shape | None = None  # the values in lists, if there are any
+    neighbours: set[tuple[str, str]] = field(default_factory=set)  # the names that follow each other in objects
 
     def learn(self, value: object) -> None:
         """Extend the shape by a value."""
         if isinstance(value, dict):
             self.members = {} if self.members is None else self.members
+            self.neighbours.update(pairwise(value))
             for key, item in value.items():
                 if key not in self.members:
                     self.members[key] = _Shape()
@@ -115,14 +121,37 @@ class _Shape:
         for child in (*(self.members or {}).values(), *([self.items] if self.items else [])):
             yield from child.shapes()
 
-    def pattern(self) -> str:
-        """Return the regular expression of the values."""
+    def sort_names(self) -> list[str] | None:
+        """Return the names in the order that all objects follow; None if there is no such order."""
+        sorter = TopologicalSorter[str](dict.fromkeys(self.members or (), ()))
+        for before, after in sorted(self.neighbours):
+            sorter.add(after, before)
+        try:
+            return [*sorter.static_order()]
+        except CycleError:
+            return None
+
+    def pattern(self, *, may_repeat_names: bool = False) -> str:
+        """Return the regular expression of the values.
+
+        The engine refuses a repeated name or takes its first value, and Python takes the last one. A fixed order
+        of the names excludes that.
+        """
         choices = ["null", *(_SCALARS[kind] for kind in sorted(self.kinds))]
         if self.members is not None:
-            members = [f"(?:{_write_key_pattern(key)}) ?: ?{member.pattern()}" for key, member in self.members.items()]
-            choices.append(rf"\{{ ?{_write_list_pattern('|'.join(members))}\}}")
+            members = {
+                key: f"(?:{_write_key_pattern(key)}){_SPACE}:{_SPACE}{member.pattern()}"
+                for key, member in self.members.items()
+            }
+            if may_repeat_names:
+                inside = _write_list_pattern("|".join(members.values()))
+            elif (names := self.sort_names()) is not None:
+                inside = _write_subset_pattern([members[name] for name in names])
+            else:
+                raise _IrregularError
+            choices.append(rf"\{{{_SPACE}{inside}\}}")
         if self.items is not None:
-            choices.append(rf"\[ ?{_write_list_pattern(self.items.pattern())}\]")
+            choices.append(rf"\[{_SPACE}{_write_list_pattern(self.items.pattern())}\]")
         pattern = f"(?:{'|'.join(choices)})"
         if len(pattern) > PATTERN_CHARS_MAX:
             raise _IrregularError
@@ -150,7 +179,7 @@ class JsonLines:
 
 
 def json_lines(
-    cursor: Cursor, source: SourceFile, form: TextForm, *, flatten: bool, texts: Collection[str]
+    cursor: Cursor, source: SourceFile, form: TextForm, copy: Path, *, flatten: bool, texts: Collection[str]
 ) -> JsonLines | None:
     """Return a file as the engine reads it, or None if it has to be converted.
 
@@ -158,11 +187,23 @@ def json_lines(
         cursor: the cursor of the engine.
         source: the file.
         form: its encoding.
+        copy: a new file for the objects of a list.
         flatten: whether the values of nested objects become columns.
         texts: the columns that are declared as texts, in lower case. Their numbers keep all digits.
     """
-    if form.encoding != UTF_8 or not form.line_end or source.path.stat().st_size < BYTES_MIN:
+    if not form.encoding.startswith(UTF_8) or source.path.stat().st_size < BYTES_MIN:
         return None
+    if copy_as_lines(source.path, copy):
+        lines = _check_lines(cursor, replace(source, path=copy), TextForm(UTF_8, "\n"), flatten, texts)
+        if lines is not None:
+            return lines
+    copy.unlink(missing_ok=True)
+    return _check_lines(cursor, source, form, flatten, texts) if form.encoding == UTF_8 and form.line_end else None
+
+
+def _check_lines(
+    cursor: Cursor, source: SourceFile, form: TextForm, flatten: bool, texts: Collection[str]
+) -> JsonLines | None:
     try:
         with source.path.open(encoding=UTF_8) as file:
             first = [*_read_objects(islice(iter(lambda: file.readline(LINE_CHARS_MAX), ""), SAMPLE_OBJECTS))]
@@ -240,12 +281,16 @@ def _places(item: dict[str, object], path: KeyPath, flattener: Flattener | None)
 
 def _write_misfit_query(path: Path, form: TextForm, shape: _Shape) -> str:
     """Return the query for some lines that do not have a shape, or that have numbers with too many digits."""
-    fits = f"regexp_full_match(line, {literal(shape.pattern())}) AND line <> 'null'"
+    has_order = shape.sort_names() is not None
+    pattern = shape.pattern(may_repeat_names=not has_order) + _SPACE
+    fits = f"regexp_full_match(line, {literal(pattern)}) AND NOT starts_with(line, 'null')"
+    if not has_order:
+        fits = f"CASE WHEN {fits} THEN list_unique(json_keys(line)) = len(json_keys(line)) ELSE false END"
     if any("long" in nested.kinds for nested in shape.shapes()):
         is_exact = "NOT contains(n, '.') OR coalesce(CAST(TRY_CAST(n AS DOUBLE) AS VARCHAR) = n, false)"
         every = f"list_filter(regexp_extract_all(line, {literal(_LONG_NUMBERS)}, 1), lambda n: NOT ({is_exact})) = []"
         # Most lines are the same when the engine writes them again, which is faster to check.
-        is_same = "replace(CAST(json(line) AS VARCHAR), ' ', '') = replace(line, ' ', '')"
+        is_same = "replace(CAST(json(line) AS VARCHAR), ' ', '') = replace(replace(line, ' ', ''), chr(9), '')"
         fits = f"CASE WHEN NOT ({fits}) THEN false WHEN {is_same} THEN true ELSE {every} END"
     lines = TextFile("", path, ("line",), "\x01", "", form.line_end).rows(())
     return f"SELECT line FROM ({lines}) WHERE NOT ({fits}) LIMIT {MISFITS_MAX}"
@@ -316,7 +361,17 @@ def _type(shape: _Shape) -> str:
 
 
 def _write_list_pattern(item: str) -> str:
-    return f"(?:(?:{item})(?: ?, ?(?:{item}))* ?)?" if item else ""
+    return f"(?:(?:{item})(?:{_COMMA}(?:{item}))*{_SPACE})?" if item else ""
+
+
+def _write_subset_pattern(items: Sequence[str]) -> str:
+    """Return the regular expression of any of some items, in their order and with commas between them."""
+    if not items:
+        return ""
+    pattern = items[0]
+    for item in items[1:]:
+        pattern = f"(?:{pattern}(?:{_COMMA}{item})?|{item})"
+    return f"(?:{pattern}{_SPACE})?"
 
 
 def _write_key_pattern(key: str) -> str:

@@ -116,7 +116,8 @@ def prepare(
     source = replace(source, path=unpacked(source.path, folder, file=source.name))
     check_format(source.path, written, source.name)
     if FORMATS[written].objects:
-        return _lines(source, written, reading, cursor) or _convert_objects(source, written, reading, folder)
+        lines = _lines(source, written, reading, folder, cursor)
+        return lines or _convert_objects(source, written, reading, folder)
     source, form, settings, sheet = as_csv(source, written, reading.settings, folder)
     layout = csv_layout(source.path, form, settings, file=source.name, header=reading.header, known=reading.declared)
     checked = check_table(source.path, form, layout, settings, source.name, sheet, cursor, is_write=reading.is_write)
@@ -197,14 +198,16 @@ def as_csv(
     return replace(source, path=path), TextForm(UTF_8, "" if sheet else "\n"), settings, sheet
 
 
-def _lines(source: SourceFile, written: FileFormat, reading: FileReading, cursor: Cursor) -> PreparedFile | None:
-    """Return a file of JSON Lines that the engine reads directly, or None."""
+def _lines(
+    source: SourceFile, written: FileFormat, reading: FileReading, folder: Path, cursor: Cursor
+) -> PreparedFile | None:
+    """Return a file of JSON that the engine reads directly, or None."""
     settings = reading.settings
     if FORMATS[written].source != "json" or settings.path or settings.null_values:
         return None
     form = text_form(source.path, settings.encoding, file=source.name)
     texts = {column_name(name).casefold() for name, kind in reading.declared.items() if kind.family == "text"}
-    lines = json_lines(cursor, source, form, flatten=bool(settings.flatten), texts=texts)
+    lines = json_lines(cursor, source, form, folder / "lines.jsonl", flatten=bool(settings.flatten), texts=texts)
     return PreparedFile(source, lines.text, kinds=lines.kinds, types=lines.types) if lines else None
 
 

@@ -20,7 +20,11 @@ def write_rows(path: Path, rows: Iterable[tuple[int, Sequence[str]]]) -> None:
     """Write rows of texts with their numbers. Empty texts are missing values."""
     with path.open("w", encoding="utf-8", newline="") as file:
         for number, cells in rows:
-            file.write(f"{number},{','.join([_quote_text(cell) if cell else '' for cell in cells])}\n")
+            line = ",".join(cells)
+            is_plain = line.count(",") < len(cells) and not ('"' in line or "\n" in line or "\r" in line)
+            if not is_plain:
+                line = ",".join([_quote_text(cell) if cell else "" for cell in cells])
+            file.write(f"{number},{line}\n")
 
 
 def write_objects(

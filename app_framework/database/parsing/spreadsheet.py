@@ -36,6 +36,8 @@ _DECIMAL_COMMA = re.compile(r"[^,]*[0-9],[0-9]{1,2}[^0-9,.]*")
 _AMOUNT = re.compile(r"-?[0-9]{1,13}(?:[.][0-9]{1,4})?")
 _DETAILS = frozenset({"time of day", "comma", "clock", "duration", "plain number"})
 """The kinds of values that only the conversion needs."""
+_NUMBERS = (int, float, timedelta)
+_MISSING = NULL_WORDS | ERROR_WORDS | {""}
 
 Cell = Any
 _Fact = TypeVar("_Fact")
@@ -143,9 +145,10 @@ def write_sheet(
         filled = 0
         last: list[dict[str, int]] = []
         for number, row in enumerate(_rows(found, merges, columns, rows, file)):
-            last += [{} for _ in row[len(last) :]]
-            filled += any(cell != "" for cell in row)
-            if any(_kind(cell) for column in wide.get(number, ()) for cell in row[column : column + 1]):
+            if len(row) > len(last):
+                last += [{} for _ in row[len(last) :]]
+            filled += row.count("") < len(row)
+            if number in wide and any(_kind(cell) for column in wide[number] for cell in row[column : column + 1]):
                 merged[number] = filled
             _add_kinds(last, row, number, decimal)
         lines, durations = _write(target, _rows(found, merges, columns, rows, file), last)
@@ -167,22 +170,29 @@ def write_sheet(
 def _add_kinds(last: Sequence[dict[str, int]], row: Sequence[Cell], number: int, decimal: str | None) -> None:
     """Record the kinds of the cells in a row."""
     for kinds, cell in zip(last, row, strict=False):
-        if type(cell) is time:
+        if type(cell) is float:
+            kinds["number"] = number
+            if cell:  # zero is the same in every unit
+                kinds["plain number"] = number
+            if not cell.is_integer():
+                kinds["fraction"] = number
+        elif type(cell) is str:
+            if cell in _MISSING:
+                continue
+            kinds["text"] = number
+            may_have_comma = decimal == "," or (decimal == "" and "," in cell and _DECIMAL_COMMA.fullmatch(cell))
+            if may_have_comma and "comma" not in kinds and kind_of(cell) == "number":
+                kinds["comma"] = number
+        elif type(cell) is time:
             if "clock" not in kinds and kinds.get("text", -1) > kinds.get("duration", number):
                 del kinds["duration"]  # it stands above the header, so it says nothing about these times
             kinds["clock"] = number
         elif kind := _kind(cell):
             kinds[kind] = number
-            if kind == "number" and (cell or type(cell) is timedelta):  # zero is the same in every unit
+            if kind == "number" and (cell or type(cell) is timedelta):
                 kinds["duration" if type(cell) is timedelta else "plain number"] = number
             if type(cell) is datetime:
                 kinds["time of day"] = number
-            elif type(cell) is float and not cell.is_integer():
-                kinds["fraction"] = number
-            elif type(cell) is str and decimal in ("", ","):
-                may_have_comma = decimal or ("," in cell and _DECIMAL_COMMA.fullmatch(cell))
-                if may_have_comma and "comma" not in kinds and kind_of(cell) == "number":
-                    kinds["comma"] = number
 
 
 def _write(
@@ -198,7 +208,10 @@ def _write(
     with target.open("w", encoding="utf-8", newline="") as written:
         writer = csv.writer(written, lineterminator="\n")
         for row in rows:
-            texts = [_text(cell, timed=with_time) for cell, with_time in zip(row, timed, strict=False)]
+            texts = [
+                cell if type(cell) is str else _text(cell, timed=with_time)
+                for cell, with_time in zip(row, timed, strict=False)
+            ]
             for place in with_durations:
                 cell = row[place] if place < len(row) else None
                 if type(cell) is time:  # the format h:mm, which a spreadsheet program gives to a typed 8:30
@@ -211,7 +224,10 @@ def _write(
                     texts[place] = texts[place].replace(".", ",")
             writer.writerow(texts)
             lines.append(line)
-            line += 1 + len(_LINE_END.findall(",".join(texts)))
+            line += 1
+            joined = ",".join(texts)
+            if "\n" in joined or "\r" in joined:
+                line += len(_LINE_END.findall(joined))
     return lines, durations
 
 
@@ -283,6 +299,8 @@ def sheet_names(path: Path) -> list[str]:
 
     with calamine.load_workbook(path) as book:
         names = _names(book)
+        if len(names) == 1:
+            return names
         tables = _find_table_sheets(book)
         return sorted(names, key=lambda name: name != tables[0].name) if len(tables) == 1 else names
 
@@ -352,12 +370,11 @@ def _rows(sheet: CalamineSheet, merges: Sequence[Area], columns: range, rows: ra
     """Yield the cells of a range."""
     # `iter_rows` returns the empty rows above the first value, and not the empty columns before it.
     _, first = sheet.start or (0, 0)
+    empty = [""] * (min(first, columns.stop) - columns.start)
+    chosen = slice(max(0, columns.start - first), max(0, columns.stop - first))
     for number, row in enumerate(_fill_merged_cells(sheet, merges, columns, rows, file)):
         if number in rows:
-            yield [
-                *([""] * (min(first, columns.stop) - columns.start)),
-                *row[max(0, columns.start - first) : max(0, columns.stop - first)],
-            ]
+            yield empty + row[chosen]
 
 
 def _fill_merged_cells(
@@ -391,9 +408,9 @@ def _kind(cell: Cell) -> str:
         return ""
     if isinstance(cell, bool):
         return "boolean"
-    if isinstance(cell, int | float | timedelta):
+    if isinstance(cell, _NUMBERS):
         return "number"
-    return "" if cell in NULL_WORDS | ERROR_WORDS else "text"
+    return "" if cell in _MISSING else "text"
 
 
 def _write_fraction(number: float) -> str:
@@ -407,12 +424,12 @@ def _write_fraction(number: float) -> str:
 
 
 def _text(cell: Cell, *, timed: bool) -> str:
+    if isinstance(cell, float):
+        return str(int(cell)) if cell.is_integer() else _write_fraction(cell)
     if cell is None:
         return ""
     if isinstance(cell, bool):
         return str(cell).lower()
-    if isinstance(cell, float):
-        return str(int(cell)) if cell.is_integer() else _write_fraction(cell)
     if isinstance(cell, datetime):
         return cell.isoformat(" ")
     if isinstance(cell, date):

@@ -30,6 +30,8 @@ _FORMULA = re.compile(
     rb"<(?:\w+:)?c (?P<cell>[^>]*)>\s*<(?:\w+:)?f(?:\s[^>]*)?(?:/>|>(?P<formula>[^<]*)</(?:\w+:)?f>)"
     rb"(?:\s*<(?:\w+:)?v>(?P<result>[^<]+)<)?"
 )
+_FORMULA_TAG = re.compile(rb"f(?<=[<:]f)[\s/>]")
+"""The tag of a formula. A search that begins with a rare letter is much faster than one for its cell."""
 _ERROR = re.compile(
     rb"""<(?:\w+:)?c (?P<cell>[^>]*\bt=["']e["'][^>]*)(?<!/)>\s*"""
     rb"(?:<(?:\w+:)?f(?:\s[^>]*)?(?:/>|>[^<]*</(?:\w+:)?f>)\s*)?<(?:\w+:)?v>(?P<result>[^<]{1,40})<"
@@ -238,7 +240,8 @@ def _find_special_cells(part: IO[bytes]) -> Iterator[re.Match[bytes]]:
     rest = b""
     while piece := part.read(PIECE_BYTES):
         text = rest + piece
-        yield from _FORMULA.finditer(text)
+        if _FORMULA_TAG.search(text):
+            yield from _FORMULA.finditer(text)
         if b't="e"' in text or b"t='e'" in text:
             yield from _ERROR.finditer(text)
         rest = text[-_CELL_BYTES_MAX:]

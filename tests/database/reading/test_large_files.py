@@ -18,7 +18,7 @@ from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.parsing import json_lines, prepared_file
+from app_framework.database.parsing import json_lines, json_list, prepared_file
 from app_framework.database.reading.file_table import FileReader
 from tests._internal.text.terminal import Terminal
 from tests.examples import sample
@@ -67,6 +67,61 @@ def test_the_engine_reads_json_lines_as_python_does(
     found, is_direct = read(reader, path, "json", flatten=is_opened, convert_texts=is_opened)
     assert found == expected
     assert is_direct or late != "null" or usual == "null"
+
+
+LAYOUTS = {
+    "compact": lambda rows: json.dumps(rows, separators=(",", ":"), ensure_ascii=False),
+    "spaced": json.dumps,
+    "indented": lambda rows: json.dumps(rows, indent=2).replace("\n", "\r\n") + "\r\n",
+    "a row on each line": lambda rows: "\ufeff[\n\t" + ",\n\t".join(map(json.dumps, rows)) + "\n]\n",
+}
+
+
+def read_both_ways(reader: FileReader, path: Path, text: str, monkeypatch: pytest.MonkeyPatch) -> tuple[object, bool]:
+    """Check that a text gives the same as a large file and as a small one, and return that as `read` does."""
+    path.write_bytes(text.encode())
+    monkeypatch.setattr(json_lines, "SAMPLE_OBJECTS", 3)
+    monkeypatch.setattr(json_list, "PIECE_BYTES", 331)
+    monkeypatch.setattr(json_lines, "BYTES_MIN", 1 << 30)
+    expected, _ = read(reader, path, "json", flatten=True)
+    monkeypatch.setattr(json_lines, "BYTES_MIN", 0)
+    found, is_direct = read(reader, path, "json", flatten=True)
+    assert found == expected
+    return found, is_direct
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_the_engine_reads_a_list_of_objects(
+    reader: FileReader, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, layout: str
+) -> None:
+    rows = [{"id": row, "city": "Köln\n", "lines": [{"n": 1.5}, {"n": row + 0.5}]} for row in range(200)]
+    rows[100] = {"id": 100, "late": True, "city": None}
+    found, is_direct = read_both_ways(reader, tmp_path / "a.json", LAYOUTS[layout](rows), monkeypatch)
+    assert is_direct
+    assert "(199, 'Köln\\n', [{'n': 1.5}, {'n': 199.5}], None)]" in str(found)
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        *('{"x":"},{"}]', '{"x":"a\nb"}]', '{"y":1\n2}]', '{"x":"a"}', '{"x":"a"},]', '{"x":"a"}] 1', '{"x":"a",}]'),
+        *('{"x":"a"}{"x":"a"}]', '{"x":"a"} , {"x":"b"}]', "null]", "]", '{"x":"a"}]]', '{"x":"a","x":"b"}]'),
+    ],
+)
+def test_an_odd_end_of_a_large_list_has_the_same_effect_as_in_a_small_one(
+    reader: FileReader, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, end: str
+) -> None:
+    read_both_ways(reader, tmp_path / "a.json", "[" + '{"x":"a","y":1},' * 50 + end, monkeypatch)
+
+
+@pytest.mark.parametrize("second", ['{"x":1,"y":[{"z":1}]}', '{"y":[{"z":1}],"x":1}'])
+@pytest.mark.parametrize("late", ['{"x":1,"x":2}', '{"y":[{"z":1,"z":2}]}', '{"x":2}'])
+def test_the_last_value_of_a_repeated_name_counts_in_large_files_too(
+    reader: FileReader, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, second: str, late: str
+) -> None:
+    text = f'{{"x":1,"y":[{{"z":1}}]}}\n{second}\n' * 5 + late
+    _, is_direct = read_both_ways(reader, tmp_path / "a.jsonl", text, monkeypatch)
+    assert is_direct == (late == '{"x":2}')
 
 
 @pytest.mark.parametrize(("encoding", "end"), [("utf-8-sig", "\r\n"), ("utf-16", "\n"), ("utf-16-be", "\n")])
