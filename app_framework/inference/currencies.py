@@ -110,9 +110,11 @@ def _is_titled(column: ColumnProfile) -> bool:
 
 def _read_codes(reader: Reader, rows: str, column: ColumnProfile) -> list[str]:
     """Return the currencies in a column; none if it has other texts."""
-    text = f"upper(trim(CAST({quote(column.name)} AS VARCHAR)))"
-    found = reader.rows(f"SELECT {text}, count(*) FROM {rows} WHERE {text} <> '' GROUP BY 1 ORDER BY 2 DESC, 1")
-    counts = {str(value): int(str(count)) for value, count in found}
+    values = f"SELECT {quote(column.name)} AS value, count(*) AS uses FROM {rows} GROUP BY 1"
+    text = "upper(trim(CAST(value AS VARCHAR)))"
+    # Grouped first and filtered last, so that the engine converts each value and not each row.
+    found = reader.rows(f"SELECT {text}, sum(uses) FROM ({values}) GROUP BY 1 ORDER BY 2 DESC, 1")
+    counts = {str(value): int(str(count)) for value, count in found if value}
     codes = [value for value in counts if value in CURRENCIES]
     of_values = len(codes) >= CODES_SHARE_MIN * len(counts)
     of_rows = sum(counts[code] for code in codes) >= CODES_SHARE_MIN * sum(counts.values()) and 2 * len(codes) > len(

@@ -15,6 +15,7 @@ from app_framework.database.expressions.parser import UnresolvedNameError, colum
 from app_framework.database.files.errors import join_names
 from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
 from app_framework.database.model.quoting import literal, quote
+from app_framework.database.model.rows import Row
 from app_framework.database.reading.file_sets import SHEET_COLUMN
 from app_framework.database.versions.history import DataView
 from app_framework.inference.currencies import JoinedColumns
@@ -26,6 +27,7 @@ from app_framework.inference.files.sheets import drop_known_warnings, hide_sheet
 from app_framework.inference.model import TableRoles
 from app_framework.inference.opened.column_types import ConvertingReader, list_conversions, list_text_columns
 from app_framework.inference.opened.opened_files import OpenedFiles
+from app_framework.inference.opened.result_cache import CachingReader
 from app_framework.inference.opened.value_warnings import describe_currencies, describe_split_members
 from app_framework.inference.opened.warning_kinds import Effect, ModelWarning
 from app_framework.inference.profile import Reader, profile_table
@@ -80,6 +82,7 @@ class WarningFinder:
         }
         self._roles: dict[str, TableRoles] = {}
         self._unlabelled: dict[str, list[ModelWarning]] = {}  # of tables without a file column, which cost a read
+        self._last_check: tuple[object, Mapping[str, list[Row]]] = None, {}  # the state of the rows, and results
 
     async def find(
         self, model: CubeModel, in_cubes: Collection[str], inferred: InferredApplication | None
@@ -94,7 +97,13 @@ class WarningFinder:
 
         def check(cursor: Cursor) -> list[ModelWarning]:
             def read(view: DataView) -> list[ModelWarning]:
-                return [*self._check(ConvertingReader(cursor, {}, self._database), model, view.sources, inferred)]
+                # The keys of joins get their corrected types in the tables, without a new version.
+                state = view.version, [*self._database.references], list_conversions(inferred) if inferred else {}
+                last_state, results = self._last_check
+                reader = CachingReader(cursor, results if state == last_state else {})
+                warnings = [*self._check(ConvertingReader(reader, {}, self._database), model, view.sources, inferred)]
+                self._last_check = state, reader.results
+                return warnings
 
             return self._database.read(cursor, read)
 

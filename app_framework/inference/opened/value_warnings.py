@@ -72,13 +72,19 @@ def describe_split_members(
     names = [column.name for column in columns if column.type == VARCHAR and column.name in grouped]
     if not names:
         return
-    checks = (f"bool_or({name} <> trim({name})), bool_or(starts_with({name}, '0'))" for name in map(quote, names))
+    checks = (f"bool_or({_has_outer_spaces(name)}), bool_or(starts_with({name}, '0'))" for name in map(quote, names))
     (found,) = reader.rows(f"SELECT {', '.join(checks)} FROM {quote(table)}")
     padded = [name for name, is_padded in zip(names, found[::2], strict=True) if is_padded]
     yield from _describe_outer_spaces(reader, table, padded, can_trim=can_trim)
     for name, has_zeros in zip(names, found[1::2], strict=True):
         if has_zeros and file_column:
             yield from _describe_leading_zeros(reader, table, name, file_column)
+
+
+def _has_outer_spaces(text: str) -> str:
+    """Return the SQL condition. `trim` also knows the spaces beyond ASCII, and is ten times as slow as the rest."""
+    is_suspect = f"starts_with({text}, ' ') OR ends_with({text}, ' ') OR strlen({text}) > length({text})"
+    return f"CASE WHEN {is_suspect} THEN {text} <> trim({text}) ELSE false END"
 
 
 def _describe_outer_spaces(
