@@ -44,7 +44,13 @@ _KEYLESS_HINT = (
 
 
 def check_conflicts(
-    cursor: Cursor, overlay: Overlay, tables: Iterable[TableSchema], closed_tables: Collection[str], *, has_log: bool
+    cursor: Cursor,
+    overlay: Overlay,
+    tables: Iterable[TableSchema],
+    closed_tables: Collection[str],
+    *,
+    has_log: bool,
+    untouched: Collection[str] = (),
 ) -> None:
     """Refuse a following branch whose changes to some tables would overwrite later ones of master.
 
@@ -54,6 +60,7 @@ def check_conflicts(
         tables: tables to which it has written.
         closed_tables: those that the user may not read. Their rows are not named.
         has_log: whether the database has ever followed a log. Only then a stored row without an id may be master's.
+        untouched: the tables in which master is known to have the same rows as when the branch hid them.
 
     Raises:
         BranchConflictError: it names the rows.
@@ -63,7 +70,7 @@ def check_conflicts(
     for table in tables:
         name_rows = partial(_name_table if table.name in closed_tables else _name_rows, cursor, table)
         if not table.key:
-            if lost := name_rows(_select_lost(overlay, table)):
+            if table.name not in untouched and (lost := name_rows(_select_lost(overlay, table))):
                 reasons.append(f"master no longer has rows that it has deleted, {lost}")
                 hints.add(_KEYLESS_HINT)
             continue
@@ -74,7 +81,7 @@ def check_conflicts(
             if keys := name_rows(unknown):
                 reasons.append(f"release 0.8 has not recorded whether master has changed its rows {keys}")
                 hints.add(_KEYED_HINT)
-        if keys := name_rows(changed):
+        if table.name not in untouched and (keys := name_rows(changed)):
             reasons.append(f"master has changed rows after the branch has changed them, {keys}")
             hints.add(_KEYED_HINT)
     if reasons:
@@ -83,16 +90,8 @@ def check_conflicts(
 
 def find_changes(overlay: Overlay, table: TableSchema) -> Difference:
     """Return the rows that a following branch adds to master, and the present rows that it removes."""
-    own = overlay._describe_own_rows(table)
+    own = overlay.describe_own_rows(table)
     return Difference(own.added, own.intersect(present_rows(table)))
-
-
-def select_replaced_ids(cursor: Cursor, overlay: Overlay, table: TableSchema) -> str:
-    """Return the ids of the rows that master gives up for a following branch without conflicts, as SQL."""
-    if table.key:
-        keys = f"({names(table.key)}) IN (SELECT {names(table.key)} FROM {overlay._left_out(table)})"
-        number_rows(cursor, table, present_rows(table), Condition(keys))
-    return f"(SELECT {_ID} FROM {find_changes(overlay, table).removed})"
 
 
 def depends_on_age(cursor: Cursor, table: TableSchema, removed: str, others: Iterable[Overlay]) -> bool:
@@ -106,7 +105,7 @@ def depends_on_age(cursor: Cursor, table: TableSchema, removed: str, others: Ite
     remaining = compare_rows(table, [equal], [removed]).added
     for overlay in others:
         if overlay.branch.follows and table.name in overlay.written_tables:
-            own = overlay._describe_own_rows(table)
+            own = overlay.describe_own_rows(table)
             groups = (remaining, own.intersect(equal), own.subtract(equal))
             if has_any(cursor, f"({' INTERSECT '.join(f'SELECT {columns} FROM {rows}' for rows in groups)})"):
                 return True

@@ -229,14 +229,14 @@ class Overlay:
         """Add rows, in their order."""
         self._cursor.append(self._added(table), [*table.columns], rows)
 
-    def apply(self, version: int, select_ids: Callable[[TableSchema], str] | None = None) -> dict[str, Effect]:
+    def apply(self, version: int, remove_hidden: Callable[[TableSchema], int]) -> dict[str, Effect]:
         """Apply the changes of the branch to master, as part of its new version. The branch is empty afterwards.
 
         The caller has checked that it `has_changes` only in declared tables.
 
         Args:
             version: the new version.
-            select_ids: returns the SQL for the ids of the rows that master gives up; by default the stored ones.
+            remove_hidden: removes the rows of a table that master gives up, and returns their number.
 
         Returns:
             the changes of each table.
@@ -245,9 +245,7 @@ class Overlay:
         for name in sorted(self._written & self._tables.keys()):
             table = self._tables[name]
             columns = names(table.columns)
-            ids = select_ids(table) if select_ids else self._left_out(table)
-            chosen = f"{quote(ID)} IN (SELECT {quote(ID)} FROM {ids})"
-            removed = remove_rows(self._cursor, table, chosen, (), version, inserted=False)
+            removed = remove_hidden(table)
             # Rows keep their order without ORDER BY rowid, which would sort by a column with this name.
             added = self._cursor.count(
                 f"INSERT INTO {present_rows(table)} ({columns}, {quote(FROM)})"
@@ -266,13 +264,14 @@ class Overlay:
 
     def _select_remaining_rows(self, table: TableSchema, present: str = "") -> str:
         """Return the rows of the base version that the branch has not removed, with their ids, as SQL."""
-        return self._describe_own_rows(table).subtract(rows_at(table, self.branch.base, ID, present=present))
+        return self.describe_own_rows(table).subtract(rows_at(table, self.branch.base, ID, present=present))
 
     def _add_own_rows(self, table: TableSchema, remaining: str) -> str:
         columns = names(table.columns)
         return f"(SELECT {columns} FROM {remaining} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
 
-    def _describe_own_rows(self, table: TableSchema) -> OwnRows:
+    def describe_own_rows(self, table: TableSchema) -> OwnRows:
+        """Return the changes to a table to which the branch has written."""
         added = self._added(table)
         left_out = self._left_out(table)
         key = names(table.key)
@@ -282,7 +281,7 @@ class Overlay:
 
     def _find_own_rows(self, table: TableSchema, changed: int, keys: HiddenKeys | None) -> OwnRows:
         """Return the changes to a table in the form that is fastest to read, which hides rows by their ids."""
-        own = self._describe_own_rows(table)
+        own = self.describe_own_rows(table)
         hidden = self._left_out(table)
         if keys is None:
             return own

@@ -42,6 +42,30 @@ def test_one_commit_applies_the_branch_which_then_follows_without_changes(databa
     assert database.fast_forward("plan").result().base == database.version == database.versions[-1]
 
 
+@pytest.mark.parametrize("count", [3, 200])
+@pytest.mark.parametrize("column", ["n", "rowid"])
+@pytest.mark.parametrize("follow", [False, True])
+def test_earlier_versions_keep_the_rows_that_an_approval_replaces(count: int, column: str, *, follow: bool) -> None:
+    def write(items: range, value: int, branch: str = "master") -> int:
+        changed = [{"item": f"{item:03}", column: value} for item in items]
+        return database.commit([Insert("stock", changed)], branch=branch).version
+
+    table = Table("stock", columns={"item": "text", column: "int"}, key="item")
+    with Database.open(tables=[table], inline=True) as database:
+        first = write(range(1, 300), 0)
+        write(range(2), 1)
+        before = rows(database)
+        database.create_branch("plan", follow=follow).result()
+        write(range(count), 2, "plan")
+        if follow:
+            write(range(1), 1)  # the same values in another row are no conflict
+        last = database.version
+        database.fast_forward("plan").result()
+        assert rows(database) == [(f"{item:03}", 2 if item < count else 0) for item in range(300)]
+        assert rows(database, version=last) == before
+        assert rows(database, version=first) == [(f"{item:03}", 0) for item in range(1, 300)]
+
+
 def test_a_version_from_before_a_change_of_the_branch_is_refused(database: Database) -> None:
     reviewed = database.branches["plan"].version
     put(database, "plan", "tea", 5)
