@@ -124,6 +124,15 @@ class OpenedModels:
         known = (*self._models.values(), *self._context.all(OPENED))  # a notebook has its model from the start
         return next((model.describe_own() for model in known if model.application.cube.name == cube), {})
 
+    def describe_rights(self, cube: str, access: AccessCheck) -> dict[str, bool]:
+        """Return whether a user may edit the model of a cube, and save it. Nobody may for a declared cube."""
+        is_opened = any(inferred.cube.name == cube for inferred in self._context.all(INFERRED))
+        path = f"{CUBES_PAGE}/{cube}/application"
+        return {
+            "may_edit_model": is_opened and access.may("PATCH", path),
+            "may_save_model": is_opened and access.may("POST", path),
+        }
+
     def describe_doubts(self, fields: Mapping[str, Any], access: AccessCheck) -> dict[str, object]:
         """Return those measures in the description of a cube that may be sums or averages. Empty without any."""
         model = self.find_if_opened(fields["name"])

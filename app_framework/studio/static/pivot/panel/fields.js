@@ -18,7 +18,7 @@ export class FieldPanel {
   // `act.change(layout)` shows another layout, `act.filter(name)` edits a filter. `act.measure(name)` and `act.ranges(name)`
   // edit or add a field of the reader, and `act.deleteField(name)` deletes one. `act.model(name)` edits the model or a field of it.
   constructor(cube, tree, shelves, act) {
-    Object.assign(this, { cube, tree, shelves, act, isInferred: cube.inferred.includes(cube.name) });
+    Object.assign(this, { cube, tree, shelves, act });
     this.build();
     rove(this.tree, "summary, .pick, .how, .adders button");
     rove(this.shelves, "button");
@@ -50,7 +50,7 @@ export class FieldPanel {
     const adder = (text, act) => el("button", { type: "button", onclick: act }, text);
     const adders = el("div", { class: "adders" }, adder("New measure\u2026", () => this.act.measure()), [...fields.values()].some(hasRanges) && adder("New ranges\u2026", ({ currentTarget }) => this.#chooseNumber(currentTarget)));
     this.tree.replaceChildren(search, el("div", { class: "tree" }, ...groups.toSpliced(1, 0, this.own), this.nothing), adders);
-    if (this.isInferred) this.tree.append(el("div", { class: "adders" }, adder("Edit model\u2026", () => this.act.model())));
+    if (this.cube.may_edit_model) this.tree.append(el("div", { class: "adders" }, adder("Edit model\u2026", () => this.act.model())));
     search.addEventListener("keydown", (event) => {
       if (event.key !== "ArrowDown") return;
       event.preventDefault();
@@ -89,11 +89,16 @@ export class FieldPanel {
     openMenu(button, "Group into ranges", numbers.map(({ caption, name }) => [caption, () => this.act.ranges(name)]));
   }
 
+  // A field of the layout has a definition. Other fields of the reader are in the model.
+  #mayEdit({ isOwn, definition }) {
+    return isOwn && (definition || this.cube.may_edit_model);
+  }
+
   // The choices that make a field of the reader from a field, or edit it.
   #ownChoices(name) {
     const field = this.cube.fields.hasPlain(name) && this.cube.fields.get(name);
-    if (field.isOwn) return [["Edit\u2026", () => this.act[field.role === "level" ? "ranges" : "measure"](name)]];
-    const edit = field && this.isInferred ? [["Edit field\u2026", () => this.act.model(field.grain ? field.date : name)]] : [];
+    if (this.#mayEdit(field)) return [["Edit\u2026", () => this.act[field.role === "level" ? "ranges" : "measure"](name)]];
+    const edit = field && this.cube.may_edit_model ? [["Edit field\u2026", () => this.act.model(field.grain ? field.date : name)]] : [];
     return field && hasRanges(field) ? [["Group into ranges\u2026", () => this.act.ranges(name)], ...edit] : edit;
   }
 
@@ -150,7 +155,7 @@ export class FieldPanel {
     const places = role === "measure" ? ["values"] : ["rows", "columns"];
     const choices = places.map((place) => [`Add to ${place}`, () => this.act.change(putField(this.layout, name, this.cube.fields, place))]);
     choices.push(...this.#summaryChoices(button, name), ["Filter\u2026", () => this.act.filter(name)], ...this.#ownChoices(name));
-    if (this.cube.fields.get(name).isOwn) choices.push(["Delete", () => this.act.deleteField(name)]);
+    if (this.#mayEdit(this.cube.fields.get(name))) choices.push(["Delete", () => this.act.deleteField(name)]);
     choices.push(...this.#valueChoices(name));
     if (isPlaced(this.layout, name, this.cube.fields)) choices.push(null, ["Remove", () => this.act.change(removeField(this.layout, name, this.cube.fields))]);
     openMenu(button, caption, choices);
