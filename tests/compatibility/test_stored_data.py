@@ -48,6 +48,8 @@ OUTDATED_FILES = {"0.6.0": ("frozen", "visits"), "0.7.0": ("frozen", "visits"), 
 """The files with other rows than their tables, which the release did not load again by default."""
 UNREAD_MONTH = "old/orders-00.csv"
 """An opened file that was a warning which nobody accepted. It is a question now, and the upgrade step answers it."""
+REMOVED_ROUTES = ("/studio/cubes/shop/queries",)
+"""The paths of recorded requests that read no stored data, and that no node serves any more."""
 
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
@@ -577,7 +579,7 @@ def read_cases(folder: Path) -> list[dict[str, Any]]:
     """Return the requests in `requests.txt` with their right responses."""
     cases = [json.loads(line) for line in (folder / "requests.txt").read_text(encoding="utf-8").splitlines()]
     assert cases
-    return cases
+    return [case for case in cases if case.get("path") not in REMOVED_ROUTES]
 
 
 def expect_totals(cube: str, count: int, total: float, branch: str = "master") -> dict[str, Any]:
