@@ -33,7 +33,7 @@ class Route:
     title: str
     request: bytes
     expected: object  # the JSON of the response
-    bound: Bound | None = None  # for our instructions, divided by those of dishka
+    bound: Bound  # for our instructions, divided by those of dishka
 
 
 ROUTES = (
@@ -42,19 +42,21 @@ ROUTES = (
         "Route with three components",
         get(OFFER),
         {"article": "Article 12", "stock": 36, "basket": [12]},
-        Bound(1.2),
+        Bound(1.05),
     ),
     Route(
         "route-query",
         "Route with query parameters",
         get("/area4/articles/12?limit=5&colour=red"),
         {"title": "Article 12", "limit": 5, "colour": "red"},
+        Bound(0.72),
     ),
     Route(
         "route-body",
         "Route with a JSON body",
         post("/area4/orders", {"customer": "c7", "lines": [{"article": key, "quantity": 4} for key in (3, 5, 8)]}),
         {"customer": "c7", "titles": ["Article 3", "Article 5", "Article 8"], "pieces": 12},
+        Bound(0.9),
     ),
 )
 
