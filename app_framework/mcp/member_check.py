@@ -1,6 +1,8 @@
 """Checks that the members in the filters of an assistant exist.
 
 A cube returns no rows for a filter by a missing member. A model that has guessed the member would report that as 0.
+
+The cheapest evidence comes first: the result itself, then a query for the members, and last the list of all members.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from app_framework._internal.result_warnings import ResultWarning, is_incomplete
 from app_framework.database.model.datatype import DataType
 from app_framework.errors import NEAR_KNOWN_MAX, near_matches
 from app_framework.mcp.cube_search import fold_text
-from app_framework.olap import CubeQuery, Manager, QueryError
+from app_framework.olap import CellSet, CubeQuery, Manager, QueryError
 from app_framework.olap.errors import INVALID_QUERY, QueryProblem
 from app_framework.olap.model.level_names import named_levels
 from app_framework.olap.query import (
@@ -29,6 +31,7 @@ from app_framework.olap.query import (
     MemberError,
     NotIn,
     StartsWith,
+    Unavailable,
     in_time_zone,
     member_text,
     parse_member,
@@ -44,6 +47,8 @@ LISTED_MAX = 12
 MEMBER_CHARS_MAX = 100
 OTHER_LEVELS_S = 2.0
 """The time for looking for a missing member in the other levels."""
+_NEED_ROWS = ("sum", "count", "avg", "min", "max")
+"""The aggregations that are null or 0 in a cell without rows."""
 
 Described = Mapping[str, Any]
 
@@ -55,18 +60,41 @@ class MemberCheck:
         manager: the cubes that the user sees.
         access: logs the members that were read.
         cube: the name of the cube.
+        described: its description.
         time_zone: the time zone of the query.
     """
 
-    def __init__(self, manager: Manager, access: AccessCheck, cube: str, time_zone: str | None = None) -> None:
+    def __init__(
+        self, manager: Manager, access: AccessCheck, cube: str, described: Described, time_zone: str | None = None
+    ) -> None:
         self._manager = manager
         self._access = access
         self._cube = cube
-        self._described: Described = manager.describe(cube)
+        self._described = described
         self._time_zone = time_zone or str(self._described.get("time_zone", "")) or None
         self._levels = list(named_levels(self._described))
         self._members: dict[str, Sequence[Any]] = {}
         self._until_s = time.monotonic() + OTHER_LEVELS_S
+        self._has_rows = False  # whether some rows match all filters
+        self._shown: dict[str, set[object]] = {}  # by level, the members that the result shows to have rows
+
+    async def check_result(self, query: CubeQuery, cells: CellSet) -> list[str]:
+        """Do what `check` does for the filters of a query, without reading what its result already proves."""
+        # A calculated measure may look past a filter, and so may one of a query cube whose table lacks the level.
+        aggregated = {
+            measure["name"]
+            for measure in self._described["measures"]
+            if measure["kind"] in _NEED_ROWS and measure["partial"]["parts"] and self._described["kind"] == "cube"
+        }
+        places = [
+            at for at, column in enumerate(cells.columns) if at >= len(query.levels) and column.name in aggregated
+        ]
+        filled = [row for row in cells.rows if any(row[at] for at in places)]
+        self._has_rows = bool(filled)
+        for at, written in enumerate(query.levels):
+            for name, _, _ in self._resolve(written, In(())):
+                self._shown[name] = {row[at] for row in filled}
+        return await self.check({"where": query.filters}, cells.missing)
 
     async def check(
         self, filters: Mapping[str, Mapping[str, Filter]], warnings: Sequence[ResultWarning] = ()
@@ -86,6 +114,8 @@ class MemberCheck:
         notes: list[str] = []
         for argument, where in filters.items():
             for written, given in where.items():
+                if self._has_rows and _needs_its_member(given):
+                    continue
                 field = f"{argument}.{written}"
                 for name, kind, filter_ in self._resolve(written, given):
                     if isinstance(filter_, Between) and not self._time_zone:
@@ -123,7 +153,7 @@ class MemberCheck:
                 continue
             with suppress(MemberError):
                 wanted[parse_member(in_time_zone(member, kind, self._time_zone or ""), kind)] = None
-        if not wanted:
+        if self._shown.get(level, set()).issuperset(wanted) or await self._have_rows(level, list(wanted)):
             return []
         members = await self._read(level)
         known = set(members)
@@ -131,12 +161,27 @@ class MemberCheck:
             known = await self._look_up(level, list(wanted))
         return [member for member in wanted if member not in known]
 
-    async def _look_up(self, level: str, wanted: Sequence[object]) -> set[object]:
-        """Return the members that exist among some, for a level that is too large to list or depends on the zone."""
+    async def _have_rows(self, level: str, wanted: Sequence[object]) -> bool:
+        """Return whether a query finds all of these members. That is much cheaper than a sorted list of the level."""
+        if not any(measure["partial"]["parts"] for measure in self._described["measures"]):
+            return False  # a calculated measure may have cells for members without rows
+        try:
+            return (await self._look_up(level, wanted, "partial")).issuperset(wanted)
+        except QueryError:  # the list decides
+            return False
+
+    async def _look_up(self, level: str, wanted: Sequence[object], unavailable: Unavailable = "fail") -> set[object]:
+        """Return the members that exist among some, also in a level that is too large to list or has a zone."""
         measures = sorted(self._described["measures"], key=lambda measure: not measure["partial"]["parts"])
         # A slicing hierarchy that is not named would hide the rows of all but its default member.
         slicing = [name for name, hierarchy, _ in self._levels if hierarchy["slicing"] and name != level]
-        query = CubeQuery([measures[0]["name"]], [level, *slicing], {level: wanted}, time_zone=self._time_zone)
+        query = CubeQuery(
+            [measures[0]["name"]],
+            [level, *slicing],
+            {level: wanted},
+            unavailable=unavailable,
+            time_zone=self._time_zone,
+        )
         return {row[0] for row in (await self._manager.query(self._cube, query)).rows}
 
     async def _check_range(self, field: str, level: str, kind: DataType, between: Between) -> list[str]:
@@ -186,6 +231,15 @@ class MemberCheck:
     async def _list(self, level: str, prefix: str | None, limit: int) -> tuple[object, ...]:
         """Return members. The query has been answered, so rows that are missing elsewhere do not concern it."""
         return await self._manager.members(self._cube, level, prefix=prefix, limit=limit, unavailable="partial")
+
+
+def _needs_its_member(filter_: Filter) -> bool:
+    """Return whether a row can match a filter only if the filter has nothing to report."""
+    if isinstance(filter_, In):
+        return len(filter_.members) == 1
+    if isinstance(filter_, AtPath):
+        return len(filter_.paths) == 1
+    return isinstance(filter_, Between | StartsWith)
 
 
 def find_containing(text: str, members: Sequence[Any]) -> list[Any]:

@@ -232,9 +232,7 @@ class CubeTools:
         query = self._manager.read(cube, {**document, "totals": "grand" if levels else "none", "limit": limit + 1})
         read = self._access.check_query(cube, query)
         cells = await self._manager.query(cube, query)
-        notes = await MemberCheck(self._manager, self._access, cube, time_zone).check(
-            {"where": query.filters}, cells.missing
-        )
+        notes = await MemberCheck(self._manager, self._access, cube, described, time_zone).check_result(query, cells)
         read.note(len(cells))
         if having and levels:
             notes.append("`total` includes the groups that `having` leaves out.")
@@ -279,7 +277,8 @@ class CubeTools:
         explanation = await explain_change(self._manager, cube, query)
         given = {"where": query.where, "from": query.before, "to": query.after}
         by_argument = {name: CubeQuery([measure], where=condition).filters for name, condition in given.items()}
-        notes = await MemberCheck(self._manager, self._access, cube).check(by_argument, explanation.get("missing", ()))
+        member_check = MemberCheck(self._manager, self._access, cube, described)
+        notes = await member_check.check(by_argument, explanation.get("missing", ()))
         read.note(sum(len(level["members"]) for level in explanation["levels"]))
         unit = next(
             _describe_unit(description) for description in described["measures"] if description["name"] == measure

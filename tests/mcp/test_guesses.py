@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from app_framework.boot import ApplicationContext
+from app_framework.olap import Cube
 from app_framework.testing import ContextRunner
 from tests.mcp.shop import AUTO, ask
 
@@ -29,6 +31,7 @@ schemas:
         measures:
           flights: {count: "*"}
           totalDelay: {sum: delay, caption: "Delay, minutes", format: "#,##0"}
+          ofDelta: {at: flights, members: {airline: DL}, visible: false}
   Desk:
     base: tickets
     cubes:
@@ -93,6 +96,33 @@ def test_members_that_exist_may_have_no_rows_together(node: ApplicationContext) 
     for where in ({"airline": "UA", "city": "Zürich"}, {"cancelled": True}, {"city": None}):
         assert count(node, where) == 0
     assert count(node, {"month": 2}, time_zone="Europe/Zurich") == 1
+
+
+@pytest.mark.parametrize(
+    ("where", "levels", "queries"),
+    [
+        ({"airline": "DL", "city": {"prefix": "New"}, "year": {"from": 2013}}, [], 1),
+        ({"Place": {"path": [["US", "Newark"]]}}, ["airline"], 1),
+        ({"city": ["Newark", "Zürich"]}, ["Place.city"], 1),
+        ({"city": ["Newark", "Zürich"]}, [], 2),
+    ],
+)
+def test_members_with_rows_are_checked_without_listing_their_level(
+    node: ApplicationContext, where: object, levels: list[str], queries: int
+) -> None:
+    with (
+        mock.patch.object(Cube, "members", side_effect=AssertionError("the level was listed")),
+        mock.patch.object(Cube, "query", autospec=True, side_effect=Cube.query) as query,
+    ):
+        result = ask(node, "query_cube", BOARD, cube="flights", measures=["flights"], where=where, levels=levels)
+    assert (result["isError"], query.call_count) == (False, queries)
+
+
+def test_rows_of_other_members_do_not_hide_a_missing_one(node: ApplicationContext) -> None:
+    assert "no member 'XX'" in count(node, {"airline": ["DL", "XX"]}, levels=["airline"])
+    assert "no member 'XX'" in count(node, {"airline": {"not": ["XX"]}})
+    assert "no member 'XX'" in count(node, {"Place": {"path": [["US"], ["XX"]]}})
+    assert "no member 'XX'" in count(node, {"airline": "XX"}, measures=["ofDelta", "flights"])
 
 
 def test_a_range_without_members_has_a_note(node: ApplicationContext) -> None:
