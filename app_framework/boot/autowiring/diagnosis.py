@@ -119,16 +119,11 @@ def near_misses(
         asker: the component that has the parameter.
         is_certain: whether to leave out those that may well be meant for other parameters.
     """
-    own = [
-        definition
-        for definition in definitions.values()
-        if not (definition.owner or definition is asker or is_ours(definition))
-    ]
     for wanted in parameter.types[: -1 if parameter.whole else None]:
         if is_plain_value(wanted) or isinstance(wanted, str):
             continue
-        for definition in own:
-            if definition.satisfies(wanted):
+        for definition in _find_suspects(wanted, definitions) if is_certain else definitions.values():
+            if definition is asker or is_ours(definition) or definition.satisfies(wanted):
                 continue
             hint = (
                 _explain_undeclared(definition, wanted)
@@ -138,9 +133,32 @@ def near_misses(
             if hint or (not is_certain and (hint := _explain_different_type(definition, wanted))):
                 yield f"{definition.name!r} ({definition.origin}) {hint}"
     if not is_certain:
-        yield from (
-            note for definition in own if isinstance(definition, ContainerDefinition) for note in definition.left_out
-        )
+        for definition in definitions.values():
+            if isinstance(definition, ContainerDefinition) and definition is not asker and not is_ours(definition):
+                yield from definition.left_out
+
+
+def _find_suspects(wanted: Any, definitions: Definitions) -> list[Definition]:
+    """Return the components that can be certain near misses. A start asks this for every optional parameter.
+
+    A component whose type is simply a class can only miss a protocol or an abstract class, by not declaring it.
+    """
+    base = class_of(wanted)
+    if vars(base).get("_is_protocol"):
+        methods = _list_methods(base)
+        return [
+            definition
+            for definition in definitions.values()
+            if not isinstance(definition.provides, type) or methods <= definition.member_names
+        ]
+    if inspect.isabstract(base):
+        return [
+            definition
+            for definition in definitions.values()
+            if not isinstance(definition.provides, type)
+            or (not is_ours(definition) and _is_virtual_subclass(definition.provided_class, base))
+        ]
+    return definitions.list_hinted()
 
 
 def _explain_undeclared(component: Definition, wanted: Any) -> str:
@@ -154,7 +172,7 @@ def _explain_undeclared(component: Definition, wanted: Any) -> str:
             component.scope != "application" and base.__module__.startswith("app_framework.")
         ):
             return ""
-    elif not (inspect.isabstract(base) and base.__module__ != "collections.abc" and issubclass(cls, base)):
+    elif not (inspect.isabstract(base) and _is_virtual_subclass(cls, base)):
         return ""
     name = type_name(wanted)
     if component.target is cls and component.factory is cls:
@@ -164,22 +182,34 @@ def _explain_undeclared(component: Definition, wanted: Any) -> str:
     return f"has the methods of {name}, but does not declare it. {hint}"
 
 
+def _is_virtual_subclass(cls: type, abstract: type) -> bool:
+    return abstract.__module__ != "collections.abc" and issubclass(cls, abstract)
+
+
 def _has_members(cls: type, protocol: type) -> bool:
     """Return whether a class has the methods of a protocol. Attributes count only if the protocol has no methods."""
-    bases = [base for base in protocol.__mro__ if base not in (object, typing.Generic, typing.Protocol)]
+    if methods := _list_methods(protocol):
+        return all(_has_method(cls, name) for name in methods)
+    bases = _list_bases(protocol)
     members = {name: value for base in bases for name, value in vars(base).items()}
-    methods = [
+    names = {name for name, value in members.items() if isinstance(value, property)} | _collect_attributes(bases)
+    assigned = getattr(getattr(vars(cls).get("__init__"), "__code__", None), "co_names", ())
+    return bool(names) and names <= {*dir(cls), *_collect_attributes(list(cls.__mro__)), *assigned}
+
+
+def _list_methods(protocol: type) -> set[str]:
+    members = {name: value for base in _list_bases(protocol) for name, value in vars(base).items()}
+    return {
         name
         for name, value in members.items()
         if inspect.isfunction(getattr(value, "__func__", value))
         and not name.startswith("__annotate")
         and value.__module__ not in ("typing", "typing_extensions")
-    ]
-    if methods:
-        return all(_has_method(cls, name) for name in methods)
-    names = {name for name, value in members.items() if isinstance(value, property)} | _collect_attributes(bases)
-    assigned = getattr(getattr(vars(cls).get("__init__"), "__code__", None), "co_names", ())
-    return bool(names) and names <= {*dir(cls), *_collect_attributes(list(cls.__mro__)), *assigned}
+    }
+
+
+def _list_bases(protocol: type) -> list[type]:
+    return [base for base in protocol.__mro__ if base not in (object, typing.Generic, typing.Protocol)]
 
 
 def _has_method(cls: type, name: str) -> bool:

@@ -41,6 +41,7 @@ _DECORATORS: Mapping[type, str] = {
     RunnerMarker: "@runner",
     ScheduledMarker: "@scheduled",
 }
+_INERT_MEMBERS = frozenset({str, types.NoneType, types.GetSetDescriptorType})  # those of every class, such as `__doc__`
 _METHODS = (types.FunctionType, staticmethod, classmethod)
 
 
@@ -78,9 +79,11 @@ def idle_markers_of_component(definition: Definition) -> Iterator[str]:
         )
     own = [base for base in reversed(cls.__mro__[:-1]) if not base.__module__.startswith("app_framework.")]
     for member in {name: value for base in own for name, value in read_variables(base).items()}.values():
+        if type(member) in _INERT_MEMBERS:
+            continue
         if (hidden := _find_hidden_function(member)) is not None:
             yield _describe_hidden_function(hidden)
-        elif inspect.isroutine(member):
+        elif inspect.isroutine(member) and markers_of(member):
             yield from _describe_repeated_markers(member)
             for marker in effective_markers(member):
                 if reason := _explain_idle_marker(marker, definition):
@@ -94,7 +97,7 @@ def find_dropped_markers(cls: type, declared: type = object) -> Iterator[str]:
         cls: the class of a component.
         declared: the base class that its bean declares. Listeners of messages are read from that.
     """
-    if cls.__module__.startswith("app_framework."):
+    if cls.__module__.startswith("app_framework.") or cls.__bases__ == (object,):
         return
     members: dict[str, tuple[type, object]] = {}
     for base in cls.__mro__[:-1]:
