@@ -60,8 +60,8 @@ class BaseCube:
     """Returns `read_condition` without the parts that change with the versions; None if it has none, or needs them."""
     find_tables: Callable[[], tuple[Database, Collection[str]] | None] = lambda: None
     """Returns the tables of this process that have all its rows; None if other nodes have some."""
-    spans_nodes: bool = False
-    """Whether other nodes of a cluster may compute its results, so that its `versions` mean the same on all nodes."""
+    spans_nodes: Callable[[], bool] = lambda: False
+    """Returns whether other nodes of a cluster may compute its results, so that all nodes know its `versions`."""
 
 
 class FrameworkCube(ABC):

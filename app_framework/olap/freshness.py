@@ -34,7 +34,9 @@ def describe_state(cube: Queryable) -> str:
 
 def find_own_rows(cube: Queryable, query: CubeQuery) -> OwnRows | None:
     """Return the only rows that can affect the result of a query, None if every commit may."""
-    return as_base(cube).find_own_rows() if query.branch == MASTER else None
+    base = as_base(cube)
+    # `min-version` may choose another copy, whose versions say nothing about the rows of this one.
+    return base.find_own_rows() if query.branch == MASTER and base.reads_here(query) else None
 
 
 async def confirm_same_rows(cube: Queryable, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:

@@ -1,9 +1,8 @@
-"""Refreshes of tables that follow a source, for queries with `fresh`."""
+"""Refreshes of tables that follow a source, for queries with `fresh` and for the reloads of pages."""
 
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -38,11 +37,21 @@ def refresh_tables_sync(database: Database, tables: Iterable[str], timeout_s: fl
         asyncio.run_coroutine_threadsafe(_await_all(queues, timeout_s), queues[0].loop).result()
 
 
-def read_source_age_s(database: Database, tables: Iterable[str]) -> float | None:
-    """Return the age from which on each change of their sources is in some tables; None if that is not known."""
-    times_s = [queue.complete_s for queue in _list_queues(database, tables)]
-    known_s = [time_s for time_s in times_s if time_s is not None]
-    return time.monotonic() - min(known_s) if known_s and len(known_s) == len(times_s) else None
+def has_read_sources(database: Database, tables: Iterable[str], since_s: float) -> bool:
+    """Return whether tables have everything that their sources had at a monotonic time."""
+    return all(queue.complete_s >= since_s for queue in _list_queues(database, tables))
+
+
+async def catch_up_sources(database: Database, tables: Iterable[str], since_s: float, timeout_s: float) -> float:
+    """Wait a moment until tables have that. Return 0 if they do, and otherwise the seconds after which they may."""
+    queues = [queue for queue in _list_queues(database, tables) if queue.complete_s < since_s]
+    if not queues:
+        return 0.0
+
+    async def catch_up_all() -> float:
+        return max(await asyncio.gather(*(queue.catch_up(since_s, timeout_s) for queue in queues)))
+
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(catch_up_all(), queues[0].loop))
 
 
 def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue]:

@@ -54,6 +54,8 @@ class CopiedCube(CubeProxy):
             open_batch=self._open_batch,
             run_from_thread=lambda work: self._choose_base().run_from_thread(work),
             reads_here=self._reads_here,
+            find_tables=lambda: as_base(local).find_tables() if copies.serves_here() else None,
+            spans_nodes=lambda: True,
         )
 
     def listen(self) -> CommitListener:

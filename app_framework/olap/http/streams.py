@@ -85,6 +85,7 @@ class CubeStreams(Lifecycle):
 
     async def serve(self, websocket: WebSocket, cube: str) -> None:
         """Serve one client of one cube until it disconnects."""
+        from app_framework.olap.http.signals import identify_process
         from app_framework.olap.http.stream_socket import Encoder, StreamSocket
         from app_framework.web.problems import problem_of, refuse_websocket
 
@@ -94,7 +95,7 @@ class CubeStreams(Lifecycle):
             if self._stopping:
                 raise StoppingError
             if self._encoder is None:
-                self._encoder = Encoder()
+                self._encoder = Encoder(identify_process(manager))
             socket = StreamSocket(websocket, cube, manager, self.queries, self.settings, self._encoder)
             self._add(socket)
         except (UserError, TooManyFollowedError, StoppingError) as error:
