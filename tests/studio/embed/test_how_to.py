@@ -18,6 +18,7 @@ from app_framework.testing.virtual_time import until
 from tests.chromium import needs_chromium
 from tests.docs.conftest import announce, clean_environment
 from tests.docs.page import ROOT, blocks
+from tests.olap.continuous.balanced_shops import write_accept
 
 PAGE = ROOT / "docs" / "how-to" / "add-analytics-to-your-product.md"
 FILES = {block.file: block.text for block in blocks(PAGE) if block.file}
@@ -67,11 +68,11 @@ def test_the_owner_of_a_shop_sees_its_orders_live(chromium, address, tmp_path):
         expect(products).not_to_contain_text(re.compile("Leash|Fins"))
         expect(frame.locator(".tile .problem")).to_have_text([""] * 6)
 
-        # Whichever worker responds says that it has read the table lately, so that the page can stop reloading.
+        # Whichever worker responds has read the table lately, so that the page can stop reloading.
         token = page.request.post(f"{address}/analytics-token").json()
-        headers = {"Authorization": f"Bearer {token}", "Accept": "application/json; state=true"}
+        headers = {"Authorization": f"Bearer {token}", "Accept": write_accept("another", {}, WAIT_MS / 1000)}
         response = page.request.post(f"{address}/cubes/sales/query", data={"measures": ["orders"]}, headers=headers)
-        assert 0 <= float(response.headers["x-source-age"]) < WAIT_MS / 1000
+        assert response.headers["x-signal-wait"] == "0"
 
 
 def test_the_dashboard_takes_at_most_30_lines_beyond_the_model_and_its_cards():

@@ -179,7 +179,8 @@ FOLLOW = """() => {
 
 def test_a_quiet_follower_reads_once_for_each_change_of_its_own_rows(browser, site, node):
     add_order(node, "bay", 1)
-    browser.add_init_script("const wait = setTimeout; window.setTimeout = (run, pause) => wait(run, pause / 1000);")
+    # A needless second read would come at once. The longer times are those of pings and time limits.
+    browser.add_init_script("const wait = setTimeout; setTimeout = (run, ms) => wait(run, ms < 10_000 ? 0 : ms);")
     alp, bay = visitors = [Visitor(browser, site, shop) for shop in ("alp", "bay")]
     for visitor in visitors:
         visitor.page.evaluate(FOLLOW)
@@ -195,11 +196,10 @@ def test_a_quiet_follower_reads_once_for_each_change_of_its_own_rows(browser, si
     ("headers", "pauses"),
     [
         ({}, []),
-        ({"x-state": "of another worker", "x-source-age": "0"}, []),
-        ({"x-state": "of another worker", "x-source-age": "1"}, [1_500]),
-        ({"x-state": "of another worker"}, [1_500, 4_000]),
+        ({"x-process": "another", "x-signal-wait": "0"}, []),
+        ({"x-process": "another", "x-signal-wait": "3"}, [3_000]),
     ],
-    ids=["the same worker", "one that has the change", "one that is a second behind", "one that does not know"],
+    ids=["the same worker", "one that has the change", "one that polls in three seconds"],
 )
 def test_under_workers_cards_read_again_until_they_have_the_change(browser, site, node, headers, pauses):
     def respond(route):
@@ -219,5 +219,5 @@ def test_under_workers_cards_read_again_until_they_have_the_change(browser, site
     visitor.expect_order(total)
     loads = 2 if pauses else 1
     visitor.wait_until(lambda: visitor.frame.evaluate("loads") >= len(LAYOUTS) * (1 + loads))
-    assert sorted({1_500, 2_000, 4_000} & set(visitor.frame.evaluate("pauses"))) == pauses
+    assert sorted({1_000, 2_000, 3_000} & set(visitor.frame.evaluate("pauses"))) == pauses
     assert visitor.take_paths()[: 2 * loads] == RELOAD * loads

@@ -1,6 +1,7 @@
 // The list of dashboards, and one dashboard: cards of one or several cubes, with a period and filters that they share.
 import { isHistoric, readCube } from "../overview/cubes.js";
 import { FilterBar } from "../overview/filter_bar.js";
+import { retryWhilePassing } from "../overview/live.js";
 import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
 import { isNumeric } from "../pivot/model/format.js";
 import { makeSplitter } from "../pivot/model/labels.js";
@@ -55,10 +56,12 @@ const filters = new FilterBar(one("filters"), listCubes, (where) => change({ ...
 
 class MissingViewError extends Error {}
 
+const tellAway = (isAway) => (one("away").hidden = !isAway);
+
 const findSource = async ({ cube, view: name, layout }) => {
   const view = name === undefined ? { layout } : findView(await views, { cube, name });
   if (!view) throw new MissingViewError(`The view \u201c${name}\u201d of the cube \u201c${cube}\u201d has been deleted or renamed, or is in somebody else\u2019s browser.`);
-  return { cube: await cubeOf(cube), view };
+  return { cube: await retryWhilePassing(() => cubeOf(cube), tellAway), view };
 };
 
 // Reads the views again. The cards of those that have changed or come back start anew.
@@ -115,7 +118,7 @@ const openCardMenu = (card, button) => {
 
 const createCard = (described) => {
   const source = findSource(described);
-  const card = new Card(described.view ?? described.title, source, { openMenu: (button) => openCardMenu(card, button), tellAway: (isAway) => (one("away").hidden = !isAway) });
+  const card = new Card(described.view ?? described.title, source, { openMenu: (button) => openCardMenu(card, button), tellAway });
   source.catch((error) => {
     if (error instanceof MissingViewError) card.note.after(el("button", { type: "button", class: "repair", "aria-haspopup": "menu", onclick: ({ target }) => replaceView(card, target) }, "Choose another view"));
   });

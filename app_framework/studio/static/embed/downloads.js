@@ -54,6 +54,8 @@ const writeWorkbook = (card, scope) => {
 export const openDownloads = (button, card, describeScope, save) => {
   const download = async (write, ending) => {
     card.element.querySelector(".unsaved")?.remove();
+    // Until then, the card has the numbers of the former filters.
+    if (card.element.ariaBusy === "true") await new Promise((resolve) => card.element.addEventListener("loaded", resolve, { once: true }));
     try {
       save(await write(card, describeScope()), `${card.link.title}.${ending}`);
     } catch (error) {

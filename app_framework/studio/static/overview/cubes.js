@@ -10,8 +10,8 @@ export const readCube = async (name, signal) => {
   const answer = await request(`/studio/cubes/${encodeURIComponent(name)}/overview?format=json`, { signal }).catch((error) => {
     throw error.name === "AbortError" ? error : new RefusedError({ detail: say("The node cannot be reached."), retryable: true }, 0);
   });
-  const cube = await answer.json().catch(() => ({}));
-  if (!answer.ok) throw new RefusedError(cube, answer.status);
+  const cube = await answer.json().catch(() => null);
+  if (!answer.ok || !cube) throw new RefusedError(cube ?? {}, answer.status);
   return withFields(cube);
 };
 

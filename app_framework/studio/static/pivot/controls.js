@@ -11,6 +11,7 @@ import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
 import { Follower } from "./query/follow.js";
+import { Reloads } from "./query/reloads.js";
 import { printWhole } from "./table/print.js";
 import { OpenView } from "./views/open_view.js";
 
@@ -18,6 +19,8 @@ export { loadColumns } from "./own/columns.js";
 
 const TOPS = [5, 10, 20, 50];
 const loadOwn = () => loadScript("pivot/own/kept_fields.js");
+
+const STATUS_TIMEOUT_MS = 5_000;
 
 export class Controls {
   // `page` has the cube, the table, the first layout, `layout` and `shown` as they are now, and the functions of page.js.
@@ -48,6 +51,7 @@ export class Controls {
       say: tell,
     });
     this.lastSeen = new Date();
+    this.reloads = new Reloads(cube);
     this.follower = new Follower(cube, (news) => this.#takeNews(news));
     this.#connectTools();
     printWhole(table, one("printed"));
@@ -66,8 +70,17 @@ export class Controls {
     one("branch").classList.toggle("chosen", layout.branch !== null);
   }
 
-  follow(layout) {
+  // Returns the result of `load()`, which includes the last change that the page has heard of.
+  watch(controller, layout, load, options) {
+    clearTimeout(this.catching);
+    return this.reloads.run(controller, load, { ...options, news: this.follower.findNews(layout) });
+  }
+
+  follow({ layout, signal, versions }) {
+    this.reloads.note(signal, versions);
     this.follower.follow(layout);
+    const pause = this.reloads.findPauseMs(this.follower.news);
+    if (pause !== null) this.catching = setTimeout(this.page.refresh, pause);
   }
 
   async #editMeasure(name) {
@@ -83,16 +96,16 @@ export class Controls {
   }
 
   // Asks again after a commit, and says when the node is away.
-  async #takeNews({ versions, problem, away: isAway, isBack }) {
+  async #takeNews({ problem, away: isAway, isBack }) {
     const away = one("away");
     if (isAway) {
-      const { ok: isThere, status } = await request("/studio/status", { isPoll: true }).catch(() => ({}));
+      const { ok: isThere, status } = await request("/studio/status", { isPoll: true, signal: AbortSignal.timeout(STATUS_TIMEOUT_MS) }).catch(() => ({}));
       away.textContent = isThere ? "Live updates are paused, perhaps because too many pages are open. Retrying automatically." : `${status === 401 ? "Your session has ended." : "The node cannot be reached."} The table is from ${this.lastSeen.toLocaleTimeString()}; retrying automatically.`;
     } else this.lastSeen = new Date();
-    away.hidden = !isAway || this.follower.isOpen;
+    away.hidden = !this.follower.isAway;
     const { layout, shown, refresh } = this.page;
     if (isAway || !layout.values.length) return;
-    if (isBack || problem || !shown || Object.entries(versions).some(([node, version]) => !(shown.versions[node] >= version))) refresh();
+    if (isBack || problem || !shown || this.reloads.lacks(this.follower.news)) refresh();
   }
 
   #openMore(button) {

@@ -86,12 +86,13 @@ const run = async ({ isQuiet = false } = {}) => {
   isStale = false;
   if (!isQuiet) wait(true);
   try {
-    const answer = await answerOf(cube, wanted, mine.signal);
+    const load = () => answerOf(cube, wanted, mine.signal);
+    const answer = await (controls?.watch(mine, wanted, load, { isQuiet, showSlow: () => wait(true) }) ?? load());
     if (mine !== running) return;
-    shown = { ...answer, at: new Date() };
+    shown = { ...answer, at: new Date(), signal: mine.signal };
     say(remark);
     draw();
-    controls?.follow(wanted);
+    controls?.follow({ ...shown, layout: wanted });
   } catch (error) {
     if (mine === running) refuse(error);
   } finally {
@@ -157,6 +158,7 @@ const cancel = () => {
   running?.abort();
   running = null;
   wait(false);
+  if (shown) controls?.follow(shown); // the data may have changed meanwhile
   if (shown) change(shown.layout, { isStep: false });
   else refuse(new RefusedError({ detail: "The query was cancelled." }, 0));
 };
@@ -264,5 +266,5 @@ const { Controls, loadColumns } = await loadScript("pivot/controls.js");
 await Promise.all([opened, loadColumns(cube)]);
 controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, showError, fromPerspective, besideModel, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);
-if (shown) controls.follow(shown.layout);
+if (shown) controls.follow(shown);
 if (!running && layout.values.length) root.dataset.ready = "";

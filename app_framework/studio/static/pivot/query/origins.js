@@ -1,25 +1,33 @@
-// Remembers where the responses of a load came from. Each worker of a server copies the data by itself and counts its own
-// versions, so the one that tells of a change may not be the one that is queried next.
+// Remembers which news a load has to include, and where its responses came from. The node or the worker that tells of a
+// change may not be the one that is queried next.
 
-/** @typedef {{state: string | null, sentAt: number, ageMs: number}} Origin */
+/** @typedef {{process?: string, state?: string, versions: Record<string, number>, branch: string, receivedAt: number}} News */
+/** @typedef {{state: string | null, process: string | null, waitMs: number}} Origin */
+/** @typedef {{news: News | null, origins: Origin[]}} Load */
 
-/** @type {WeakMap<AbortSignal, Origin[]>} */
-const bySignal = new WeakMap();
+/** @type {WeakMap<AbortSignal, Load>} */
+const loads = new WeakMap();
 
-// The parameter of `Accept` that requests the two headers.
-export const WITH_STATE = "; state=true";
+// Those that have responded, and count their own versions.
+export const processes = new Set();
+export const hasWorkers = (cube) => cube.has_workers || processes.size > 1;
 
 // The signal of a load stands for all its requests.
-export const listOrigins = (signal) => bySignal.get(signal) ?? [];
-
-export const addOrigins = (signal, origins) => {
-  if (signal) bySignal.set(signal, [...listOrigins(signal), ...origins]);
+export const findLoad = (signal) => {
+  const load = loads.get(signal) ?? { news: null, origins: [] };
+  if (signal) loads.set(signal, load);
+  return load;
 };
 
-export const readOrigin = ({ headers }, sentAt) => ({ state: headers.get("X-State"), sentAt, ageMs: Number(headers.get("X-Source-Age") ?? Infinity) * 1000 });
+// Returns the parameters of `Accept` that send the news of a load, and request the headers of an origin.
+export const writeParameters = (signal) => {
+  const { news } = findLoad(signal);
+  const sent = news && { process: news.process, versions: news.versions, age: Math.floor(performance.now() - news.receivedAt) / 1000 };
+  return `${signal ? "; state=true" : ""}${sent ? `; signal=${encodeURIComponent(JSON.stringify(sent))}` : ""}`;
+};
 
-// Whether the versions of some responses can be compared with those of a WebSocket.
-export const haveState = (origins, state) => origins.length > 0 && origins.every((origin) => origin.state === state);
-
-// Whether some responses have all that a WebSocket had when it sent a message. Another worker has it once it has read the sources again.
-export const areLaterThan = (origins, { state, receivedAt }) => origins.length > 0 && origins.every((origin) => origin.sentAt - (origin.state === state ? 0 : origin.ageMs) >= receivedAt);
+export const addOrigin = (signal, { headers }) => {
+  const process = headers.get("X-Process");
+  if (process) processes.add(process);
+  findLoad(signal).origins.push({ state: headers.get("X-State"), process, waitMs: 1000 * Number(headers.get("X-Signal-Wait") ?? 1) });
+};

@@ -1,5 +1,6 @@
 // The rest beside the first rows of each group. The cube computes it over its rows, so a distinct count or a mean is right.
 import { othersOf } from "../model/derived.js";
+import { hasWorkers } from "./origins.js";
 import { post } from "./queries.js";
 import { sharedBy } from "./scope.js";
 
@@ -30,7 +31,7 @@ const askForOthers = async (cube, grid, members, answer, signal) => {
     if (!own.length || own.length * (layout.only.length || 1) >= GROUPS_MAX || !measures.length) return;
     const levels = rows.slice(0, depth);
     const alternatives = own.map((group) => ({ ...Object.fromEntries(group.path.map((member, at) => [levels[at], member])), [rows[depth]]: { not: members.get(group) } }));
-    const query = { measures: [...new Set(measures)], levels: [...levels, ...columns], ...sharedBy(layout, cube, { define, alternatives }), ...(columns.length ? { totals: "all" } : {}), ...(partial || cube.has_workers ? {} : { version: answer.versions }) };
+    const query = { measures: [...new Set(measures)], levels: [...levels, ...columns], ...sharedBy(layout, cube, { define, alternatives }), ...(columns.length ? { totals: "all" } : {}), ...(partial || hasWorkers(cube) ? {} : { version: answer.versions }) };
     const found = await (await post(cube, "query", query, { signal })).json();
     const index = names.map((name) => (name === null ? -1 : query.levels.length + query.measures.indexOf(name)));
     found.rows.forEach((row, at) => {

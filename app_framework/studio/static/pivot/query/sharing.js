@@ -2,7 +2,7 @@
 //
 // A card requests some items, such as queries. Items with the same key are merged into one. Sharing is only an attempt:
 // a card that it does not serve sends its own request, and gets its own error.
-import { addOrigins, listOrigins } from "./origins.js";
+import { findLoad } from "./origins.js";
 
 const GATHER_MS = 5;
 export const ITEMS_MAX = 10; // the longest batch of a viewer, and the longest list of periods
@@ -17,11 +17,23 @@ export const ITEMS_MAX = 10; // the longest batch of a viewer, and the longest l
 
 const listKeys = (callers) => [...new Set(callers.flatMap(({ keys }) => keys))];
 
+// Returns whether one request can include the news of two callers. Only the versions of one process and branch can be compared.
+const haveAlikeNews = (...callers) => {
+  const [one, other] = callers.map(({ signal }) => findLoad(signal).news);
+  return !one || !other || (one.process === other.process && one.branch === other.branch);
+};
+
+const mergeNews = (callers) => {
+  const all = callers.flatMap(({ signal }) => findLoad(signal).news ?? []).sort((one, other) => other.receivedAt - one.receivedAt);
+  const ascending = all.flatMap(({ versions }) => Object.entries(versions)).sort(([, one], [, other]) => one - other);
+  return all.length ? { ...all[0], versions: Object.fromEntries(ascending) } : null;
+};
+
 // The items of one caller stay together, because another request may reach another worker.
 const packCallers = (callers) => {
   const packs = [];
   for (const caller of callers) {
-    const pack = packs.find((others) => others[0].cube.name === caller.cube.name && listKeys([...others, caller]).length <= ITEMS_MAX);
+    const pack = packs.find((others) => others[0].cube.name === caller.cube.name && others.every((other) => haveAlikeNews(other, caller)) && listKeys([...others, caller]).length <= ITEMS_MAX);
     if (pack) pack.push(caller);
     else packs.push([caller]);
   }
@@ -45,12 +57,13 @@ const sendPack = async (/** @type {Kind} */ kind, callers) => {
   if (callers.length === 1 && keys.length === callers[0].keys.length) return [null];
   const merged = keys.map((key) => kind.merge(callers.flatMap((caller) => caller.items.filter((_, at) => caller.keys[at] === key))));
   const signal = joinSignals(callers.map((caller) => caller.signal));
+  findLoad(signal).news = mergeNews(callers);
   const results = await kind.send(callers[0].cube, merged, signal).catch((error) => (concernsAll(error) ? Promise.reject(error) : null));
   return callers.map((caller) => {
     const places = caller.keys.map((key) => keys.indexOf(key));
     const own = results && places.map((place, at) => kind.pick(results[place], caller.items[at], merged[place]));
     if (!own || own.includes(null)) return null;
-    addOrigins(caller.signal, listOrigins(signal));
+    findLoad(caller.signal).origins.push(...findLoad(signal).origins);
     return own;
   });
 };
