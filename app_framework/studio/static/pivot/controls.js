@@ -32,6 +32,7 @@ export class Controls {
       say: tell,
       versions: () => page.shown.answers[0].versions,
       showRows: async (cell, name) => (await loadScript("pivot/drill/rows.js")).showRows(cell, name),
+      editRows: cube.may_plan && ((...cell) => this.#plan().then((planner) => planner.editCell(...cell)).catch((error) => page.showError(error.message))),
       prove: async (cell) => (await loadScript("pivot/table/export_menu.js")).saveProof(cell, page),
       explain: async (...question) => (await loadScript("pivot/drill/change.js")).explainChange(...question),
     });
@@ -61,6 +62,7 @@ export class Controls {
     this.panel.update(layout);
     this.period.update(periodOf(layout, this.page.cube), layout);
     this.openView.update(layout);
+    if (this.planner || (this.page.cube.may_plan && (layout.branch || listBranchLevels(layout).length))) this.#plan().then((planner) => planner.update());
     one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, define: layout.define, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", "");
     for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;
@@ -81,6 +83,12 @@ export class Controls {
     this.follower.follow(layout);
     const pause = this.reloads.findPauseMs(this.follower.news);
     if (pause !== null) this.catching = setTimeout(this.page.refresh, pause);
+  }
+
+  async #plan() {
+    const { Planner } = await loadScript("scenarios/planner.js");
+    this.planner ??= new Planner(this.page, this.rereadBranches);
+    return this.planner;
   }
 
   async #editMeasure(name) {
@@ -126,6 +134,7 @@ export class Controls {
     const { cube, table, change, tell, showError } = page;
     const acts = {
       cancel: page.cancel,
+      scenarios: async (button) => (await this.#plan()).openMenu(button),
       views: (button) => this.openView.openMenu(button),
       export: async (button) => {
         const { openExports } = await loadScript("pivot/table/export_menu.js");
@@ -161,7 +170,7 @@ export class Controls {
     onChoice("top", (top, { sort, top: before }) => ({ top: top && Number(top), sort: before !== null ? sort : sort?.by ? { ...sort, descending: true } : null }));
     onChoice("charts", (chart) => ({ chart }));
     onChoice("branch", (branch) => ({ branch }));
-    offerBranches(cube, one("branch"), (hasNewField) => {
+    this.rereadBranches = offerBranches(cube, one("branch"), (hasNewField) => {
       if (hasNewField) this.panel.build();
       this.update(page.layout);
     });

@@ -1,0 +1,231 @@
+"""An analyst plans, compares and approves scenarios in a real Chromium."""
+
+import pytest
+from playwright.sync_api import expect
+
+from app_framework import Application
+from tests.chromium import needs_chromium, window
+from tests.studio.actions.accessibility import complaints
+from tests.studio.pivot_page import Pivot
+from tests.studio.scenarios.bakery import PASSWORD, SALES, Plan, configure, fill_tables, read_rows, run_node
+
+pytestmark = [pytest.mark.browser, needs_chromium]
+APPLICATION = Application("bakery")
+BY_CITY = {"rows": ["city"], "values": ["revenue"]}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    settings = configure(users=["reader", "writer"])
+    with run_node(tmp_path_factory.mktemp("bakery"), settings, ("writer", PASSWORD)) as http:
+        yield http
+
+
+@pytest.fixture
+def http(node):
+    fill_tables(node)
+    return node
+
+
+@pytest.fixture
+def page(chromium):
+    with window(chromium) as page:
+        yield page
+
+
+def open_pivot(page, http, user="writer", cube="sales", **layout):
+    url = str(http.base_url).rstrip("/")
+    if user:
+        page.goto(f"{url}/login?next=/login/sessions")
+        page.get_by_label("Name").fill(user)
+        page.get_by_label("Password").fill(PASSWORD)
+        page.get_by_role("button", name="Log in").click()
+        page.wait_for_url("**/login/sessions")
+    return Pivot(page, url, cube).open(**layout)
+
+
+def press(place, name):
+    place.get_by_role("button", name=name, exact=True).click()
+
+
+def edit_cell(pivot, number):
+    pivot.table.get_by_text(number, exact=True).first.click()
+    pivot.choose("Edit rows in a scenario")
+    return pivot.page.get_by_test_id("editor")
+
+
+def name_scenario(page, name):
+    page.get_by_role("dialog").get_by_label("Name").fill(name)
+    press(page, "Create")
+    expect(page.get_by_test_id("scenario")).to_contain_text(f"Scenario {name.replace(' ', '-')}")
+
+
+def scale(editor, percent, preview):
+    press(editor, "Change by a percentage…")
+    editor.page.get_by_label("Change in %").fill(percent)
+    expect(editor.page.get_by_test_id("preview")).to_contain_text(preview)
+    press(editor.page, "Apply")
+    expect(editor.get_by_test_id("unsaved")).to_contain_text("Changed price")
+
+
+def save(editor, told):
+    press(editor, "Save")
+    expect(editor.get_by_test_id("unsaved")).to_have_text(told)
+
+
+def open_review(page):
+    press(page, "Review…")
+    return page.get_by_test_id("review")
+
+
+def test_a_writer_plans_compares_and_approves_and_master_changes_only_then(page, http):
+    master = read_rows(http, "sales")
+    pivot = open_pivot(page, http, rows=["city"], values=["revenue", "tax"])
+    press(page, "Scenarios")
+    pivot.choose("New scenario")
+    name_scenario(page, "dearer bread")
+
+    editor = edit_cell(pivot, "500.00")
+    expect(editor).to_contain_text("The first 100 of 250 rows")
+    scale(editor, "10", "500.00 → 550.00")
+    press(editor, "Close")
+    pivot.shows(["Total", "640.98", "64.10"], ["Graz", "90.98", "9.10"], ["Linz", "550.00", "55.00"])
+
+    editor = edit_cell(pivot, "90.98")
+    editor.get_by_label("price, row 1").fill("3.505")
+    editor.get_by_label("units, row 2").fill("3")
+    press(editor, "Delete row 3")
+    press(editor, "Save")
+    expect(editor.get_by_text("price: '3.505' has more than 2 decimal places.")).to_be_visible()
+    expect(editor.get_by_label("price, row 1")).to_have_value("3.505")
+    editor.get_by_label("price, row 1").fill("-3")
+    page.keyboard.press("Enter")
+    expect(editor.get_by_text("fails check 'priced'")).to_be_visible()
+    expect(editor.get_by_label("units, row 2")).to_have_value("3")
+    assert complaints(page) == {}
+    editor.get_by_label("price, row 1").fill("3.50")
+    page.keyboard.press("Escape")
+    expect(editor.get_by_role("alert")).to_contain_text("3 rows not saved")
+    save(editor, "Saved 3 rows.")
+    press(editor, "Add a row")
+    for column, text in {"id": "4", "item": "pie", "units": "1,000", "price": "0.01"}.items():
+        editor.get_by_label(f"{column}, row 1").fill(text)
+    save(editor, "Saved 1 row.")
+    press(editor, "Close")
+
+    press(page, "Parameters")
+    pivot.choose("market")
+    editor.get_by_label("tax, row 1").fill("0.2")
+    save(editor, "Saved 1 row.")
+    press(editor, "Close")
+
+    press(page, "Compare with master")
+    graz = pivot.table.locator("tr[data-line]").filter(has_text="Graz")
+    expect(graz).to_contain_text("90.98")
+    expect(graz).to_contain_text("104.9713.9920.99")
+
+    review = open_review(page)
+    expect(review.get_by_role("region", name="Table market")).to_contain_text("0.100 → 0.200")
+    sales = review.get_by_role("region", name="Table sales")
+    expect(sales).to_contain_text("252 changed1 added1 deleted")
+    expect(sales.locator("tbody tr").first).to_contain_text("3.10 → 3.50")
+    assert complaints(page) == {}
+    assert read_rows(http, "sales") == master
+    planned = read_rows(http, "sales", "dearer-bread")
+    press(review, "Approve 255 changes")
+    pivot.shows(["Total", "654.97", "130.99"], ["Graz", "104.97", "20.99"], ["Linz", "550.00", "110.00"])
+    expect(page.get_by_test_id("scenario")).to_be_hidden()
+    assert read_rows(http, "sales") == planned != master
+
+
+def test_a_reader_sees_no_control(page, http):
+    Plan(http, "sales")
+    pivot = open_pivot(page, http, "reader", branch="plan", **BY_CITY)
+    pivot.table.get_by_text("90.98", exact=True).click()
+    expect(page.get_by_role("menuitem", name="Show rows")).to_be_visible()
+    expect(page.get_by_role("menuitem", name="scenario")).to_have_count(0)
+    expect(page.get_by_role("button", name="Scenarios")).to_have_count(0)
+    assert not page.evaluate("performance.getEntriesByType('resource').some(({name}) => name.includes('scenarios'))")
+
+
+def test_only_what_was_reviewed_is_approved_and_a_dropped_scenario_leaves_master(page, http):
+    master = read_rows(http, "sales")
+    plan = Plan(http, "sales")
+    plan.scale({"city": "Graz"}, "units", "100")
+    pivot = open_pivot(page, http, branch="plan", **BY_CITY)
+    review = open_review(page)
+    review.get_by_role("button", name="Undo").first.click()
+    expect(review.locator("tbody tr")).to_have_count(2)
+    plan.edit((None, ["9", "Wels", "tea", None, "1", "1"])).raise_for_status()
+    press(review, "Approve 2 changes")
+    expect(review.get_by_role("alert")).to_contain_text("Nothing was approved")
+    expect(review).to_contain_text("Wels")
+    press(review, "Drop the scenario…")
+    press(page, "Drop")
+    pivot.shows(["Total", "590.98"], ["Graz", "90.98"], ["Linz", "500.00"])
+    expect(page.get_by_test_id("branch")).to_be_hidden()
+    assert read_rows(http, "sales") == master
+
+
+def test_what_was_typed_survives_the_change_of_another_user(page, http):
+    plan = Plan(http, "sales")
+    editor = edit_cell(open_pivot(page, http, branch="plan", **BY_CITY), "90.98")
+    editor.get_by_label("price, row 1").fill("4")
+    plan.scale({"city": "Graz"}, "units", "100")
+    press(editor, "Save")
+    expect(editor.get_by_role("alert")).to_contain_text("nothing was saved")
+    expect(editor.get_by_label("units, row 1")).to_have_value("20")
+    save(editor, "Saved 1 row.")
+    assert plan.read()["rows"][0][-2:] == ["20", "4.00"]
+
+
+@pytest.mark.parametrize("side", ["Keep the scenario\u2019s", "Take master\u2019s"])
+def test_each_kind_of_conflict_is_shown_and_settled(page, http, side):
+    plan = Plan(http, "sales")
+    bread, cake, roll, first, second = plan.read()["rows"][:5]
+    edits = [(row, [*row[:5], "7"]) for row in (bread, cake)]
+    edits += [(None, ["9", "Wels", "tea", None, "1", "7"]), (first, None), (second, None)]
+    plan.edit(*edits, (roll, [*roll[:5], "7"])).raise_for_status()
+    guests = ["Graz", None, "25", None]
+    body = {"table": "visits", "token": plan.read()["token"], "rows": [{"before": guests, "after": [*guests[:3], "7"]}]}
+    http.post("/studio/cubes/visits/scenarios/plan/changes", json=body).raise_for_status()
+    planned = {cube: read_rows(http, cube, "plan") for cube in ("sales", "visits")}
+    changed = [SALES[0] | {"units": 11}, SALES[3] | {"units": 2}, {"id": 9, "price": 1}]
+    http.post("/database/tables/sales/rows", json=changed).raise_for_status()
+    http.post("/database/tables/sales/delete", json={"where": {"id": [2, 101]}}).raise_for_status()
+    http.post("/database/tables/visits/delete", json={"where": {"guests": 25}}).raise_for_status()
+    master = {cube: read_rows(http, cube) for cube in planned}
+    master["sales"] = [[*row[:5], 7] if row[0] == 3 else row for row in master["sales"]]
+
+    open_pivot(page, http, branch="plan", **BY_CITY)
+    review = open_review(page)
+    expect(review).to_contain_text("Master has changed units from 10 to 11.")
+    expect(review.get_by_role("button", name="Approve")).to_be_disabled()
+    for left in range(6, 0, -1):
+        expect(review.locator("[data-kind=conflict]")).to_have_count(left)
+        review.get_by_role("button", name=side).first.click()
+    review.get_by_role("button", name="Approve").click()
+    expect(page.get_by_test_id("told")).to_contain_text("Approved")
+    assert {cube: read_rows(http, cube) for cube in planned} == (planned if side.startswith("Keep") else master)
+
+
+@pytest.mark.distribution("nats")
+def test_a_scenario_is_planned_on_one_node_and_approved_on_another(page, distribution):
+    nodes = distribution.cluster(APPLICATION, nodes=3, properties=configure("abc"))
+    a, b, c = (node.client for node in nodes)
+    fill_tables(a)
+    master = read_rows(a, "sales")
+    pivot = open_pivot(page, a, user=None, **BY_CITY)
+    editor = edit_cell(pivot, "500.00")
+    name_scenario(page, "dearer")
+    scale(editor, "10", "500.00 → 550.00")
+    press(editor, "Delete row 1")
+    save(editor, "Saved 1 row.")
+    pivot = open_pivot(page, b, user=None, branch="dearer", **BY_CITY)
+    review = open_review(page)
+    expect(review).to_contain_text("249 changed1 deleted")
+    assert [read_rows(http, "sales") for http in (a, b, c)] == [master] * 3
+    press(review, "Approve 250 changes")
+    expect(page.get_by_test_id("told")).to_contain_text("Approved")
+    pivot.shows(["Total", "638.78"], ["Graz", "90.98"], ["Linz", "547.80"])
+    assert read_rows(c, "sales") == read_rows(c, "sales", "dearer") != master
