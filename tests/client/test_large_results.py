@@ -221,14 +221,14 @@ def test_inferred_amounts_are_floats(node: Node) -> None:
 
 
 def test_only_a_large_result_is_arrow_and_a_cached_one_gets_new_versions(node: Node) -> None:
-    query = {"measures": ["rows"], "levels": ["id"]}
-    for endpoint, request in (("query", query), ("drillthrough", {"columns": ["id"]})):
+    query = {"measures": ["total"], "levels": ["line"]}
+    for endpoint, request in (("query", query), ("drillthrough", {})):
         for limit, media_type in ((2_048, "application/json"), (2_049, ARROW)):
-            response = node.post(f"/cubes/facts/{endpoint}", {**request, "limit": limit}, JSON_OR_ARROW)
+            response = node.post(f"/cubes/ledger/{endpoint}", {**request, "limit": limit}, JSON_OR_ARROW)
             assert response.headers["Content-Type"] == media_type
-    before = node.client.cubes["facts"].query(**query)
+    before = node.client.cubes["ledger"].query(**query)
     version = node.post("/database/tables/other/rows", {"id": 1}).json()["version"]
-    after = node.client.cubes["facts"].query(**query)
+    after = node.client.cubes["ledger"].query(**query)
     assert ([*after.versions.values()], after.elapsed_ms, after.rows) == ([version], before.elapsed_ms, before.rows)
 
 
