@@ -25,6 +25,7 @@ from benchmarks.distribution import two_nodes
 from benchmarks.distribution_trials import late_nodes
 from benchmarks.documents import documents, replication_lag, write_latency
 from benchmarks.engines import engine_memory, engine_queries
+from benchmarks.exports import compare_exports
 from benchmarks.fact_tables import compare_fact_tables
 from benchmarks.facts import Ground
 from benchmarks.ingest import ingestion
@@ -44,6 +45,7 @@ from benchmarks.query_cubes import processor_time
 from benchmarks.readers import readers_and_writer
 from benchmarks.relational import relational_copy
 from benchmarks.relational_request import relational_request
+from benchmarks.restores import compare_restores
 from benchmarks.shapes.timing import compare_shapes
 from benchmarks.small_query import compare_small_queries
 from benchmarks.spark import compare_with_spark
@@ -233,6 +235,7 @@ Java 17.""",
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
             "answers": Comparison(large_answers, 20),
+            "exports": Comparison(compare_exports, 20),
             "sql": Comparison(sql_over_the_wire),
             "clickhouse": Comparison(lambda _: engine_queries()),
             "postgresql": Comparison(lambda _: query_in_place()),
@@ -327,6 +330,7 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
         "A write is acknowledged when it is on disk. Replication and recovery are measured on three node processes.",
         {
             "documents": Comparison(lambda _: documents(), 20),
+            "restores": Comparison(lambda _: compare_restores()),
             "tables": Comparison(lambda _: tables(), 20),
             "document-latency": _without_facts(write_latency),
             "replication-lag": _without_facts(replication_lag),
