@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from app_framework.olap.optimizer.optimizer import Optimizer, ScanRewriter, list_scans
-from app_framework.olap.optimizer.top_cells import TopCells
+from app_framework.olap.optimizer.top_cells import TopCells, bound_groups
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
@@ -46,6 +46,8 @@ class PlanRewriter:
             return replace(
                 plan, conditions=(*plan.conditions, *filters), rewritten=(*plan.rewritten, *rewriter.applied)
             )
+        if top := bound_groups(plan, rewriter):
+            return replace(plan, top=top, rewritten=(*plan.rewritten, *rewriter.applied))
         return plan
 
     def _rewrite_scans(self, plan: QueryPlan) -> QueryPlan:

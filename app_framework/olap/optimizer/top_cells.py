@@ -7,6 +7,8 @@ superset of these members gives the same result, because the query keeps its ord
 - If the order needs no costly measure, the query without such measures lists the members.
 - If it begins with the largest distinct count, the number of values is an upper bound of that count. The cells with the
   most values are counted exactly. A cell with fewer values than the last of the best ones cannot be among them.
+
+A `top` that is sorted by a level needs no further statement: see `planner/group_bounds.py`.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ from app_framework.olap.model.aggregation import COUNT
 from app_framework.olap.model.cube_model import AggregateMeasure, Measure
 from app_framework.olap.model.dimension import Predicate
 from app_framework.olap.optimizer.optimizer import CODED_ROWS_MIN, ScanRewriter, list_scans
-from app_framework.olap.planner.plan import QueryPlan
+from app_framework.olap.planner.group_bounds import count_sampled_values
+from app_framework.olap.planner.plan import QueryPlan, TopPerGroup
 from app_framework.olap.query import In, Order
 
 if TYPE_CHECKING:
@@ -31,7 +34,12 @@ CANDIDATES_MAX = 5_000
 CELLS_MIN = 500
 CELLS_PER_WANTED_MIN = 5
 """The fewest cells, in all and for each requested one, at which further passes over the rows pay."""
+INCLUDED_SHARE_MIN = 0.2
+"""The smallest share of the rows that excluded members may leave. Each pass also reads the excluded rows."""
+BOUNDED_COUNT_MAX = 100
+"""The largest `top` for which a first pass keeps values of each group."""
 
+_BOUNDED_FAMILIES = ("integer", "decimal", "float", "date", "timestamp", "zoned")
 _MEMBER_TYPES: dict[str, type] = {"text": str, "integer": int, "boolean": bool, "date": date}
 """The families of levels whose members are the same after the way to Python and back."""
 
@@ -63,7 +71,9 @@ class TopCells:
         estimates = self.rewriter.estimate(scan)
         if estimates.count_rows() < CODED_ROWS_MIN:
             return False
-        return estimates.count_cells(scan.keys) >= max(CELLS_MIN, CELLS_PER_WANTED_MIN * wanted)
+        if estimates.count_cells(scan.keys) < max(CELLS_MIN, CELLS_PER_WANTED_MIN * wanted):
+            return False
+        return estimates.find_included_share() >= INCLUDED_SHARE_MIN
 
     def _list_candidates(self, plan: QueryPlan, wanted: int) -> Sequence[Row]:
         """Return cells among which the first ones are, or none if they cannot be distinguished from the others."""
@@ -95,9 +105,47 @@ class TopCells:
         return candidates if len(candidates) < len(bounded) else ()
 
 
+def bound_groups(plan: QueryPlan, rewriter: ScanRewriter) -> TopPerGroup | None:
+    """Return the `top` of a plan with a bound for the rows of each group; None if that is impossible or slower."""
+    top = plan.top
+    if top is None or not top.keys or not 0 < top.count <= BOUNDED_COUNT_MAX or not _has_plain_cells(plan):
+        return None
+    groups = {key.shown for key in top.keys}
+    order = next((order for order in plan.order if order.by not in groups), None)
+    level = next((key.level for key in plan.keys if order is not None and key.shown == order.by), None)
+    if order is None or level is None or plan.unnesting is not None or not rewriter.allows("top-cells"):
+        return None
+    if level.type.family not in _BOUNDED_FAMILIES or level.order.key or level.order.listed:
+        return None
+    # The join may compute a member before a filter or a rule has left out its row.
+    compared = [level, *(key.level for key in top.keys)]
+    if any(own.expression.tree.get("class") != "COLUMN_REF" for own in compared):
+        return None
+    if not rewriter.is_forced("top-cells"):
+        [scan] = list_scans(plan)
+        estimates = rewriter.estimate(scan)
+        rows = estimates.count_rows()
+        group_count = estimates.count_cells(key.level for key in top.keys)
+        # With few members, the first values of a group are equal, and bound nothing.
+        is_fine = estimates.count_members([level]) * group_count >= rows
+        if (
+            rows < CODED_ROWS_MIN
+            or not is_fine
+            or CELLS_PER_WANTED_MIN * group_count * count_sampled_values(top) > rows
+        ):
+            return None
+    rewriter.record("top-cells", f"only the rows with the first {top.count:,} values of {order.by} in each group")
+    return replace(top, bounded_by=(level, order.descending != level.order.descending))
+
+
+def _has_plain_cells(plan: QueryPlan) -> bool:
+    """Return whether each detail row depends only on the rows of its cell, and no condition removes it."""
+    return plan.calculations is None and not (plan.measured or plan.has_derived or plan.having)
+
+
 def _is_possible(plan: QueryPlan) -> bool:
-    """Return whether a plan has costly measures, and whether each detail row depends only on the rows of its cell."""
-    if plan.calculations is not None or plan.measured or plan.has_derived or plan.having or plan.top is not None:
+    """Return whether a plan has costly measures, and plain cells whose members can become filters."""
+    if not _has_plain_cells(plan) or plan.top is not None:
         return False
     if not plan.keys or any(key.level.type.family not in _MEMBER_TYPES for key in plan.keys):
         return False

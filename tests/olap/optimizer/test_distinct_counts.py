@@ -16,7 +16,7 @@ import pytest
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
 from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
-from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, Rewrites
 from app_framework.olap.partial import PartialCell, PartialCuboid, PartialExecutor, PartialQuery
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
@@ -164,6 +164,46 @@ def test_only_the_first_cells_of_a_list_are_counted(shop: Database, by: str, tot
     assert asyncio.run(cube.query_arrow(query)) == asyncio.run(plain.query_arrow(query))
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_the_first_cells_of_each_group_are_found_without_the_other_rows(shop: Database, seed: int) -> None:
+    draw = Random(seed)
+    cubes = [Cube.of(SALES, shop, rewrites=rewrites) for rewrites in (ALWAYS, NEVER)]
+    restricted = [cube.readable(ReadablePart(rows=({"city": ["Graz", "Vienna"]},))) for cube in cubes]
+    for _ in range(examples(8)):
+        per = draw.sample(["item", "channel", "city"], draw.randint(1, 2))
+        by, finer = draw.sample(["units", "sold_on"], 2)
+        document = {
+            "measures": draw.sample([*PLAIN], 2),
+            "levels": [*per, by, *draw.choice([[], [finer]])],
+            "where": draw.choice([{}, {"item": {"not": ["?"]}}, {"channel": ["web", None]}]),
+            "order": [{"by": by, "descending": draw.random() < 0.5}],
+            "top": {"count": draw.choice([1, 2, 3, 7]), "per": per},
+            "totals": draw.choice(["none", "grand", "all"]),
+        }
+        query = CubeQuery.parse(document)
+        assert "top-cells" in explain(cubes[0], query)["rewrites"]
+        rewritten, plain = draw.choice([cubes, restricted])
+        ours = rewritten.query_sync(query)
+        expected = plain.query_sync(query)
+        assert (ours.rows, ours.grouping) == (expected.rows, expected.grouping), query
+
+
+@pytest.mark.parametrize("descending", [False, True])
+@pytest.mark.parametrize("by", ["id", "item", "day", "customers.city"])
+def test_a_page_of_sorted_rows_is_a_part_of_all_rows(shop: Database, by: str, *, descending: bool) -> None:
+    cube = Cube.of(SALES, shop)
+
+    def read(**page: Any) -> tuple[int, list[Any]]:
+        order = [{"by": by, "descending": descending}, {"by": "id"}]
+        where = {"channel": "web", "city": {"not": ["Graz"]}}
+        with cube.drillthrough_sync(Drillthrough(columns=["id"], where=where, order=order, **page)) as rows:
+            return rows.count, [*rows]
+
+    count, every = read()
+    for offset in (0, 20, count - 6, count - 2):
+        assert read(limit=5, offset=offset) == (count, every[offset : offset + 5])
+
+
 def test_an_item_with_few_sales_wins_by_its_buyers_and_a_tie_by_its_name() -> None:
     buyers = {"a": [1, 2, 3], "b": [1, 2, 3, 3], "c": [1] * 9, "d": [1] * 8, "e": [1], "f": [1, 2, 3, 3, 3, 3, 3]}
     pairs = [(item, buyer) for item, own in buyers.items() for buyer in own]
@@ -253,6 +293,17 @@ def test_large_cubes_choose_the_rewrites_by_themselves(large_file: Path) -> None
         assert "top-cells" in explain(cube, top)["rewrites"]
         assert "totals-from-cells" in explain(cube, CubeQuery(["buyers"], ["channel"], totals="all"))["rewrites"]
         assert "bitstring_agg" not in explain(cube, CubeQuery(["buyers"], ["item"]))["sql"]
+
+
+def test_a_list_is_counted_at_once_if_a_filter_excludes_most_rows(tmp_path: Path) -> None:
+    path = tmp_path / "sales.parquet"
+    columns = "if(i % 10 = 0, 'item ' || i % 997, '') AS item, i % 3 AS channel, i * 7919 % 800011 AS buyer"
+    duckdb.connect().execute(f"COPY (SELECT {columns} FROM range(200000) t(i)) TO '{path}'").close()
+    with Database.open(tables=[Table("sales", Source.of(parquet=path))]) as database:
+        cube = Cube.of(LARGE, database, rewrites=Rewrites())
+        for excluded, is_rewritten in (("", False), ("item 1", True)):
+            query = CubeQuery(["buyers"], ["item"], where={"item": {"not": [excluded]}}, limit=5)
+            assert ("top-cells" in explain(cube, query)["rewrites"]) == is_rewritten
 
 
 @pytest.mark.parametrize("reader", ["rows", "stream", "data cube"])
