@@ -16,6 +16,7 @@ from benchmarks.applications.jobs import compare_job_queues
 from benchmarks.applications.listeners import compare_durable_events, compare_typed_messages
 from benchmarks.applications.pool import measure_pool
 from benchmarks.applications.routes import compare_instructions, compare_with_frameworks
+from benchmarks.approvals import compare_approvals
 from benchmarks.calendar_table import compare_with_sums
 from benchmarks.comparison import Case
 from benchmarks.concurrency import dashboard, kept_answers, many_clients
@@ -37,6 +38,7 @@ from benchmarks.live.table_size import compare_corrections, compare_sizes, compa
 from benchmarks.loading import lake_tables, sample_data
 from benchmarks.memory import memory_after_a_small_start, memory_after_the_suite
 from benchmarks.messages import messenger_request
+from benchmarks.opening import compare_openings
 from benchmarks.periods import along_time
 from benchmarks.pivot import pivot_changes
 from benchmarks.placement import copied_nodes, placed_dashboard, placed_nodes, whole_copies
@@ -211,9 +213,8 @@ an order are drillthroughs. The run prints the times of each shape.
 
 Two kinds of shapes are slower, because the cube answers more than the SQL. A drillthrough also counts the rows of
 its cell, which is a second scan (ClickBench 23 to 26). One scan for both is no faster, unless it keeps all rows in
-memory. The two largest values of each group (h2oai 8) are cells, so the cube first groups by every value; SQL with
-the same answer takes about as long. Each query also has a fixed cost of up to a millisecond, which raises the ratios
-of the quickest shapes.""",
+memory. The two largest values of each group (h2oai 8) are cells, so a second scan counts their rows. Each query also
+has a fixed cost of up to a millisecond, which raises the ratios of the quickest shapes.""",
         {"shapes": Experiment(compare_shapes)},
     ),
     Section(
@@ -296,11 +297,15 @@ answered, so waiting time is included. The writer commits ten times per second. 
 that the busy node reaches halfway through the writes. Every answer is checked against the known sums of the version
 that it read.
 
+`af open` also starts a node, checks every value and infers a model. DuckDB and calamine only read the file, in a new
+process.
+
 Copies and polls of PostgreSQL count the processor time of the node, without that of the server. ADBC fills a table
 without a key. We receive rows with psycopg's documented `Copy`, which takes about twice as long for each row as its
 undocumented call of libpq.""",
         {
             "load": Comparison(lambda _: sample_data()),
+            "open": Comparison(compare_openings, 120),
             "amounts": Comparison(lambda _: exact_amounts()),
             "lakes": Comparison(lambda _: lake_tables()),
             "ingest": Comparison(ingestion),
@@ -321,6 +326,7 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
             "size-restart": Comparison(compare_sizes, 20),
             "small-actions": Comparison(compare_small_actions, 35),
             "corrections": Comparison(compare_corrections, 30),
+            "approvals": Comparison(compare_approvals),
             "days": Experiment(growth_with_days, 1),
         },
     ),

@@ -89,7 +89,12 @@ def compare_shapes(ground: Ground, trials: int, tell: Tell) -> Sequence[Figure]:
         Figure(
             f"… the highest ratio of one shape, after subtracting {ALLOWANCE_MS} ms", [max(beyond)], "x", Bound(1.5)
         ),
-        Figure(f"… shapes above 1.5 times plus {ALLOWANCE_MS} ms", [sum(ratio > 1.5 for ratio in beyond)], ""),
+        Figure(
+            f"… shapes above 1.5 times plus {ALLOWANCE_MS} ms",
+            [sum(ratio > 1.5 for ratio in beyond)],
+            "",
+            Bound(3, noisy=True),
+        ),
     ]
 
 
