@@ -25,7 +25,7 @@ from typing_extensions import override
 from app_framework._internal.recent import RecentValues
 from app_framework.security.authenticator import Authenticator
 from app_framework.security.errors import TooManyAttemptsError, UnauthenticatedError
-from app_framework.security.password import PASSWORD_BYTES_MAX, STRONG, PasswordHash
+from app_framework.security.password import PASSWORD_BYTES_MAX, STRONG, PasswordHash, PlainPassword
 from app_framework.security.principal import Principal
 from app_framework.security.scram import ScramProof, ScramVerifier
 
@@ -98,7 +98,7 @@ class User:
 
     Args:
         name: the name. It has no colon, because Basic authentication does not allow one.
-        password: the hash of the password.
+        password: the hash of the password, or a plain one of the configuration.
         roles: the roles: reader, writer or admin.
         groups: the groups.
         attributes: the values that cube rules refer to.
@@ -108,7 +108,7 @@ class User:
     """
 
     name: str
-    password: PasswordHash
+    password: PasswordHash | PlainPassword
     roles: tuple[str, ...]
     groups: tuple[str, ...] = ()
     attributes: Mapping[str, tuple[object, ...]] = field(default_factory=dict)
@@ -165,7 +165,7 @@ class Credentials(Authenticator):
         check_distinct_tokens((token.name, token.token) for token in tokens)
         self._key = secrets.token_bytes(32)
         self._users = {user.name: user for user in users}
-        self._versions = {name: _compute_session_version(user) for name, user in self._users.items()}
+        self._versions: dict[str, str] = {}  # computed on demand, because that may have to hash a password
         self._tokens = {self._digest(hash_token(token.token).encode()): _build_principal(token) for token in tokens}
         plain = [token for token in tokens if not is_token_hash(token.token)]
         self._scram_tokens = {ScramVerifier.of(token.token): _build_principal(token) for token in plain}
@@ -204,6 +204,8 @@ class Credentials(Authenticator):
 
     @override
     def session_version(self, name: str) -> str:
+        if name not in self._versions and name in self._users:
+            self._versions[name] = _compute_session_version(self._users[name])
         return self._versions.get(name, "")
 
     def close(self) -> None:

@@ -102,7 +102,7 @@ class PasswordHash:
     def matches(self, password: str) -> bool:
         """Return whether a password matches. Wrong ones take as long as right ones. It is slow, so use a thread."""
         raw = _encode_password(password)
-        if len(raw) > PASSWORD_BYTES_MAX or b"\0" in raw:
+        if not _can_be_hashed(raw):
             return False
         return hmac.compare_digest(_run_scrypt(raw, self.salt, self.cost, len(self.digest)), self.digest)
 
@@ -112,6 +112,42 @@ class PasswordHash:
 
     def __repr__(self) -> str:
         return f"<PasswordHash {SCHEME} {self.cost.n}:{self.cost.r}:{self.cost.p}>"
+
+
+class PlainPassword:
+    """A password of the configuration, which behaves like its hash. Hashing all of them would delay each start.
+
+    Args:
+        password: a password that `check_password` accepts.
+        salt: the salt of its hash.
+    """
+
+    cost = QUICK
+
+    def __init__(self, password: str, salt: bytes) -> None:
+        self._raw = check_password(password)
+        self._salt = salt
+        self._hash: PasswordHash | None = None
+
+    def matches(self, password: str) -> bool:
+        """Do what `PasswordHash.matches` does. The first check takes as long as any other, so it reveals no user."""
+        raw = _encode_password(password)
+        if not _can_be_hashed(raw):
+            return False
+        digest = _run_scrypt(raw, self._salt, self.cost, _HASH_BYTES)  # it makes guessing slow
+        # Digests have the same length, so the time of the comparison does not show that of the password.
+        if not hmac.compare_digest(hashlib.sha256(raw).digest(), hashlib.sha256(self._raw).digest()):
+            return False
+        self._hash = PasswordHash(self.cost, self._salt, digest)
+        return True
+
+    def __str__(self) -> str:
+        if self._hash is None:
+            self._hash = PasswordHash(self.cost, self._salt, _run_scrypt(self._raw, self._salt, self.cost, _HASH_BYTES))
+        return str(self._hash)
+
+    def __repr__(self) -> str:
+        return "<PlainPassword>"
 
 
 def is_hash(text: str) -> bool:
@@ -137,6 +173,10 @@ def check_password(password: str) -> bytes:
     if len(raw) > PASSWORD_BYTES_MAX:
         raise InvalidPasswordError(f"it has more than {PASSWORD_BYTES_MAX} bytes")
     return raw
+
+
+def _can_be_hashed(raw: bytes) -> bool:
+    return len(raw) <= PASSWORD_BYTES_MAX and b"\0" not in raw
 
 
 def _encode_password(password: str) -> bytes:

@@ -65,6 +65,8 @@ def _prepare(secret: str) -> str:
     >>> _prepare("I\u00adX"), _prepare("\u2168\u00a0"), _prepare("\u2168\x07") == "\u2168\x07"
     ('IX', 'IX ', True)
     """
+    if secret.isascii():  # it is either unchanged or refused
+        return secret
     mapped = "".join(" " if stringprep.in_table_c12(c) else "" if stringprep.in_table_b1(c) else c for c in secret)
     text = unicodedata.normalize("NFKC", mapped)
     if not text or any(is_in(character) for character in text for is_in in _PROHIBITED):

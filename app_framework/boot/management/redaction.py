@@ -42,9 +42,9 @@ class Redactor:
     """The secrets of one application, and methods to mask them in texts and values."""
 
     def __init__(self, secrets: Iterable[str] = ()) -> None:
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # a finalizer or a signal handler may log while the pattern is compiled
         self._spellings: frozenset[str] = frozenset()
-        self._pattern: re.Pattern[str] | None = None
+        self._pattern: re.Pattern[str] | None = None  # compiled when it is needed, and not for each secret of a start
         for secret in secrets:
             self.add(secret)
 
@@ -54,14 +54,19 @@ class Redactor:
             return
         with self._lock:
             self._spellings |= _list_spellings(secret)
-            longest_first = sorted(self._spellings, key=lambda text: (-len(text), text))
-            self._pattern = re.compile("|".join(_build_pattern(text) for text in longest_first))
+            self._pattern = None
 
     def mask(self, text: str) -> str:
         """Return `text` with every known secret, and the login and query of every URL, replaced by ``******``."""
-        pattern = self._pattern
-        masked = pattern.sub(MASK, text) if pattern else text
-        return mask_urls(masked)
+        if self._spellings:
+            text = (self._pattern or self._compile_pattern()).sub(MASK, text)
+        return mask_urls(text)
+
+    def _compile_pattern(self) -> re.Pattern[str]:
+        with self._lock:
+            longest_first = sorted(self._spellings, key=lambda text: (-len(text), text))
+            self._pattern = re.compile("|".join(_build_pattern(text) for text in longest_first))
+            return self._pattern
 
     def mask_value(self, value: object, *, depth: int = DEPTH_MAX) -> object:
         """Return a value that JSON can represent, with secrets masked in every text and number.
