@@ -145,11 +145,12 @@ def _find_suspects(wanted: Any, definitions: Definitions) -> list[Definition]:
     """
     base = class_of(wanted)
     if vars(base).get("_is_protocol"):
-        methods = _list_methods(base)
+        methods = _list_methods(base).difference(vars(object))
         return [
             definition
             for definition in definitions.values()
-            if not isinstance(definition.provides, type) or methods <= definition.member_names
+            if not isinstance(definition.provides, type)
+            or (not definition.owner and methods <= definition.member_names)
         ]
     if inspect.isabstract(base):
         return [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import weakref
 from typing import TYPE_CHECKING
 
@@ -96,3 +97,28 @@ def test_what_is_cached_does_not_keep_an_application_alive() -> None:
     del context
     gc.collect()
     assert [each() for each in references] == [None] * 3
+
+
+class Newsletter:
+    """A component of the application."""
+
+    def __init__(self, mailer: Mailer) -> None:
+        self.mailer = mailer
+
+
+def test_a_constructor_is_read_once_and_again_after_a_patch(monkeypatch: pytest.MonkeyPatch) -> None:
+    def start() -> tuple[object, type]:
+        with ContextRunner().sources(*mailers, Newsletter).run() as context:
+            return context.definitions["newsletter"].parameters, type(context[Newsletter].mailer)
+
+    def take_other_mailer(self: Newsletter, other: OtherMailer) -> None:
+        vars(self)["mailer"] = other
+
+    original, other = mailers = (Mailer, OtherMailer)
+    start()  # Python adds `__annotations__` to a class when they are first read, which counts as a change
+    assert start()[0] is start()[0]
+    for target, name, value in ((Newsletter, "__init__", take_other_mailer), (sys.modules[__name__], "Mailer", other)):
+        with monkeypatch.context() as patch:
+            patch.setattr(target, name, value)
+            assert start()[1] is other
+        assert start()[1] is original
