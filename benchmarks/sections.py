@@ -12,15 +12,18 @@ from benchmarks.aggregates import covered_queries
 from benchmarks.amounts import exact_amounts
 from benchmarks.answers import drillthrough_memory, large_answers
 from benchmarks.applications.development import compare_web_start, request_during_reloads
+from benchmarks.applications.hosting import compare_hosted
 from benchmarks.applications.jobs import compare_job_queues
 from benchmarks.applications.listeners import compare_durable_events, compare_typed_messages
 from benchmarks.applications.pool import measure_pool
 from benchmarks.applications.routes import compare_instructions, compare_with_frameworks
+from benchmarks.applications.testing import compare_secured_tests, compare_wired_tests
 from benchmarks.approvals import compare_approvals
 from benchmarks.calendar_table import compare_with_sums
 from benchmarks.comparison import Case
 from benchmarks.concurrency import dashboard, kept_answers, many_clients
 from benchmarks.cube_rules import restricted_queries
+from benchmarks.cube_tools import compare_assistant, compare_moves, compare_terminal
 from benchmarks.cubejs import cubejs
 from benchmarks.distribution import two_nodes
 from benchmarks.distribution_trials import late_nodes
@@ -171,6 +174,10 @@ loop, which is asyncio unless the row names another. Processor time varies by ab
 about instructions. valgrind counts them in all threads of the server, without those of the kernel. They do not show
 cache misses, so their ratio is usually better than that of the times.
 
+A test starts an application with all installed starters, sends it one request, and stops it. The application has a
+route for every tenth component. It creates all components, while dishka creates only those that the route needs. Our
+check of a password is slow on purpose, and the reference compares plain texts.
+
 The loads of the connection pool are tasks that sleep in PostgreSQL, without HTTP. The plain queue is SQLAlchemy's pool
 of the same size. Four clients send the quick requests of 0.1 s. The batch has 108 items of 0.5 s, and a pool of 10.
 
@@ -181,6 +188,9 @@ modules and components.""",
             "routes": Comparison(lambda _: compare_with_frameworks("asyncio"), 30),
             "routes-uvloop": Comparison(lambda _: compare_with_frameworks("uvloop"), 30),
             "route-instructions": _without_facts(compare_instructions, 1),
+            "hosted": Comparison(lambda _: compare_hosted()),
+            "tests": Comparison(lambda _: compare_wired_tests()),
+            "secured-tests": Comparison(lambda _: compare_secured_tests()),
             "session": Comparison(lambda _: relational_request()),
             "pool": _without_facts(measure_pool, 1),
             "web-start": Comparison(lambda _: compare_web_start(), 18),
@@ -233,6 +243,8 @@ Java 17.""",
             "totals": Comparison(subtotals_and_distinct),
             "clients": Comparison(many_clients, 25),
             "kept": Comparison(kept_answers),
+            "assistant": Comparison(lambda _: compare_assistant()),
+            "terminal": Comparison(lambda _: compare_terminal(), 20),
             "covered": Comparison(covered_queries),
             "cube-rules": Comparison(restricted_queries),
             "answers": Comparison(large_answers, 20),
@@ -376,6 +388,7 @@ processor time includes their NATS servers. The load is one Arrow request with a
             "written-rows": _without_facts(written_rows, 1),
             "written-loads": _without_facts(written_loads, 1),
             "late-node": Experiment(late_nodes, 2),
+            "moved-rows": Comparison(lambda _: compare_moves()),
         },
     ),
     Section(
