@@ -18,7 +18,7 @@ BUILD = """{
 
 @pytest.fixture(scope="module")
 def scripts():
-    with run_scripts("charts/figure", "pivot/model/format", "pivot/model/language") as evaluate:
+    with run_scripts("charts/figure", "pivot/model/format", "pivot/model/language", "pivot/table/export") as evaluate:
         yield evaluate
 
 
@@ -54,6 +54,16 @@ def test_a_number_can_be_typed_as_the_table_prints_it(scripts, locale):
     numbers = [12.5, 1_234.5, 123_456, 1_234_567.5, -12_345_678_901.25]
     read = scripts("numbers.map((each) => readNumber(writerOf(field)(each), field))", numbers=numbers, field=field)
     assert [*map(float, read)] == numbers
+
+
+def test_a_date_is_isolated_on_a_page_but_not_in_a_file(scripts):
+    scripts("useLanguage({ locale: 'ar-EG' })")
+    field = {"role": "level", "type": "date", "format": "%d %B %Y"}
+    assert scripts("writerOf(field)('2027-01-05')", field=field) == "\u206705 يناير 2027\u2069"
+    layout = {"rows": [], "columns": ["day"], "values": ["day"]}
+    columns = "[{ measure: 0, member: { depth: 1, parent: { depth: 0 }, path: ['2027-01-05'] } }]"
+    table = f"{{ layout, rows: [], columns: {columns}, fields: new Map([['day', field]]) }}"
+    assert scripts(f"sheetOf({table}).heads", layout=layout, field=field) == [["05 يناير 2027"]]
 
 
 @pytest.mark.parametrize(("locale", "typed"), [("en-US", "12,34,567"), ("en-IN", "12,34"), ("en-IN", "1,234,56,789")])

@@ -93,7 +93,7 @@ def test_the_head_of_a_page_is_not_green_while_the_health_is_down(chromium: Brow
     with runner.run() as context, chromium.new_context() as visitor:
         page = visitor.new_page()
         page.goto(f"{context.addresses['http']}/studio")
-        page.get_by_text("Health is DOWN: away").wait_for()
+        page.get_by_test_id("readiness").get_by_text("Health is DOWN: away").wait_for()
         assert page.get_by_test_id("readiness").get_attribute("class") == "state refusing"
         context[AwayHealth].is_there = True
         page.get_by_test_id("readiness").get_by_text("Ready", exact=True).wait_for()

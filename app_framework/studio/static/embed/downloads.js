@@ -3,10 +3,7 @@ import { openMenu } from "../pivot/dom.js";
 import { writeDays } from "../pivot/model/format.js";
 import { locale, say } from "../pivot/model/language.js";
 import { textCell } from "../pivot/table/clipboard.js";
-import { cellsOf, requestWorkbook, sheetOf, toCsv } from "../pivot/table/export.js";
-
-// A spreadsheet finds the direction of each cell by itself, and may print the signs that isolate it on a page.
-const withoutIsolates = (text) => text.replace(/[\u2067\u2069]/g, "");
+import { cellsOf, requestWorkbook, sheetOf, toCsv, withoutIsolates } from "../pivot/table/export.js";
 
 // Dates without a format get the one in which the card prints them.
 const withDateFormat = (field) => {
@@ -37,7 +34,7 @@ const writeCsv = (card) => {
   if (card.shown) return toCsv(cellsOf(card.table, card.shown.answers));
   const { heads, rows } = sheetOfFigure(card.shownFigure);
   const lines = rows.map(({ values: [name, ...numbers] }) => [textCell(name), ...numbers.map((number) => String(number ?? ""))]);
-  const warning = card.note.textContent ? [[textCell(card.note.textContent)]] : [];
+  const warning = card.note.textContent ? [[textCell(withoutIsolates(card.note.textContent))]] : [];
   return toCsv([heads[0].map(textCell), ...lines, ...warning]);
 };
 

@@ -24,11 +24,14 @@ export const save = (blob, name) => {
   setTimeout(() => URL.revokeObjectURL(file), 60_000);
 };
 
+// A spreadsheet finds the direction of each cell by itself, and may print the signs that isolate it on a page.
+export const withoutIsolates = (text) => text.replace(/[\u2067\u2069]/g, "");
+
 // Members in files do not depend on the language of the reader, unless the model has a format for them.
 const exact = (member) => (member === null ? say(NOT_AVAILABLE) : String(member));
-const exactWriterOf = (field) => (field.format || field.ranges ? writerOf(field) : exact);
+const exactWriterOf = (field) => (field.format || field.ranges ? (member) => withoutIsolates(writerOf(field)(member)) : exact);
 // A range is exported by its name. Other members keep their types.
-const memberIn = (field, member) => (field.ranges ? writerOf(field)(member) : (member ?? say(NOT_AVAILABLE)));
+const memberIn = (field, member) => (field.ranges ? exactWriterOf(field)(member) : (member ?? say(NOT_AVAILABLE)));
 
 // ---- the table as values ----
 
@@ -57,7 +60,7 @@ const headsOf = ({ columns, layout, fields }) => {
 // What an answer lacks, as a sentence; empty if it lacks nothing.
 const remarkOf = (answer, { marks } = {}) => [answer.partial && `${say("Partial.")} ${describeMissing(answer)}`, ...(marks?.notes ?? [])].filter(Boolean).join(" ");
 // Programs read plain cells, so these have a line about periods only if it explains a comparison.
-const lastLineOf = (answers, { grid }) => [remarkOf(answers[0], grid.earlier ? grid : {}), grid.ranking?.note, ...listHints(answers, grid.fields)].filter(Boolean).join(" ");
+const lastLineOf = (answers, { grid }) => withoutIsolates([remarkOf(answers[0], grid.earlier ? grid : {}), grid.ranking?.note, ...listHints(answers, grid.fields)].filter(Boolean).join(" "));
 
 const aboutOf = ({ cube, grid, layout, answers, at, fields }) => [
   ["cube", cube.caption],
