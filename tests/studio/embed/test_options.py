@@ -21,6 +21,7 @@ LAYOUTS = {
     "Quarters": ("table", '#rows=year_by_quarter&columns=product&values=orders&where={"product":{"prefix":"S"}}'),
     "Spread": ("chart", "#rows=date&values=revenue&chart=histogram"),
     "Points": ("chart", "#rows=product&values=revenue&chart=scatter"),
+    "Gone": ("table", '#rows=product&columns=year&values=revenue&top=1&sort={"by":"revenue","at":[1999]}'),
     "Closed": ("table", "#rows=product&values=revenue&branch=plan"),
 }
 MORE = [
@@ -314,3 +315,9 @@ def test_a_dashboard_that_is_opened_during_a_restart_appears(chromium, site):
         expect(frame.locator(".bars .point").first).to_be_attached()
         expect(frame.locator(".tile .problem")).to_have_text([""] * len(CARDS))
         errors[:] = [error for error in errors if "MIME type" not in error]
+
+
+def test_a_top_list_without_its_column_is_ranked_by_the_total(page):
+    card = show(page, dashboard="Everything", locale="de").get_by_role("article", name="Gone")
+    expect(card.locator(".sheet tbody th").nth(1)).to_have_text(max(PRODUCTS["alp"], key=find_total))
+    expect(card).to_contain_text("Rangfolge nach revenue")

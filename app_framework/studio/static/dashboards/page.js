@@ -1,4 +1,6 @@
 // The list of dashboards, and one dashboard: cards of one or several cubes, with a period and filters that they share.
+import { adoptBranch } from "../overview/address.js";
+import { BranchChoice } from "../overview/branch_choice.js";
 import { isHistoric, readCube } from "../overview/cubes.js";
 import { FilterBar } from "../overview/filter_bar.js";
 import { retryWhilePassing } from "../overview/live.js";
@@ -183,6 +185,20 @@ const showPeriod = async () => {
 const showDates = () => (one("dates").textContent = describeDates(cards.map(([, card]) => card), state.period));
 one("cards").addEventListener("loaded", showDates);
 
+// ---- the branch -----------------------------------------------------------------------------------------------------------
+
+const branches = new BranchChoice((branch) => change({ ...state, branch, beside: state.beside && branch !== null }));
+const beside = el("input", { type: "checkbox", onchange: () => change({ ...state, beside: beside.checked }) });
+const besideLabel = el("label", { class: "beside", hidden: true }, beside, " Charts and tables beside master");
+one("filters").parentElement.prepend(branches.element, besideLabel);
+
+const showBranch = async () => {
+  const shown = await listCubes();
+  branches.update(state.branch, shown);
+  beside.checked = Boolean(state.beside);
+  besideLabel.hidden = !state.branch;
+};
+
 // ---- the warnings ---------------------------------------------------------------------------------------------------------
 
 const warnings = new Map(); // by the name of the cube
@@ -214,7 +230,8 @@ const change = (next, { isStep = true, keepAddress = false } = {}) => {
   document.title = `${root.querySelector("h1").textContent} \u00b7 Studio`;
   for (const each of root.querySelectorAll("[data-of]")) each.hidden = { list: !isList, dashboard: isList, new: isList || state.name !== null, cards: !state.cards.length }[each.dataset.of];
   showCards();
-  filters.update(state.where);
+  filters.update(state.where, state.branch);
+  showBranch();
   showPeriod();
   showDates();
   showWarnings();
@@ -246,6 +263,7 @@ document.addEventListener("click", ({ target }) => {
 for (const button of root.querySelectorAll(".page-head [data-act]")) button.disabled = false;
 
 const open = async () => {
+  adoptBranch();
   let [found, problem] = [BLANK, ""];
   try {
     found = readDashboard(location.hash);
@@ -255,7 +273,7 @@ const open = async () => {
       const view = findView(all, wanted) ?? findView(all, { ...wanted, name: stored.findNewName(wanted) });
       if (view) problem = "";
       else problem ||= `There is no dashboard \u201c${found.name}\u201d. It may have been renamed or deleted, or you may not see it.`;
-      found = view ? { ...readDashboard(view.layout), name: view.name, base: fingerprintOf(view) } : BLANK;
+      found = view ? { ...readDashboard(view.layout), ...(found.branch ? { branch: found.branch } : {}), name: view.name, base: fingerprintOf(view) } : BLANK;
     }
   } catch (error) {
     // If the link gave a name, the fault is in what is saved under that name.

@@ -3,6 +3,7 @@
 //   #cards=[{"cube":"flights","view":"Delays","as":"chart"}]&where={"month":[1,2]}&period={"range":"last month"}&name="Monday"
 //
 // A card shows a saved `view`, or has a `layout` and a `title` of its own. `as` is one of DISPLAYS, and `wide` gives it twice the room.
+// `branch` replaces that of each card, and `beside` shows it beside master in charts and tables.
 // `base` is the version of the stored dashboard that the address began from, see open_view.js.
 // An address with nothing but a name opens the stored dashboard.
 import { COMPARED, isObject, readState, writeState } from "../overview/address.js";
@@ -10,7 +11,7 @@ import { COMPARED, isObject, readState, writeState } from "../overview/address.j
 const TITLES_NAMED_MAX = 3; // in the summary of a dashboard
 export const CARDS_MAX = 24;
 export const DISPLAYS = { figure: "key figure", chart: "chart", table: "table", both: "chart and table" };
-export const BLANK = { cards: [], where: {}, period: COMPARED, name: null, base: null };
+export const BLANK = { cards: [], where: {}, period: COMPARED, branch: null, beside: false, name: null, base: null };
 
 const isText = (value) => typeof value === "string";
 

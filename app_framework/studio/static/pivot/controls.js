@@ -7,6 +7,7 @@ import { Questions } from "./drill/questions.js";
 import { entryOf } from "./model/entries.js";
 import { CHARTS, EMPTY, fromHash, nameOfTop, toHash, withFilter } from "./model/layout.js";
 import { loadScript } from "./on_demand.js";
+import { besideMaster, findBranch, toOneBranch } from "./model/scenario.js";
 import { FieldPanel } from "./panel/fields.js";
 import { PeriodControl } from "./period/control.js";
 import { periodOf, withPeriod } from "./period/in_layout.js";
@@ -63,7 +64,8 @@ export class Controls {
     this.period.update(periodOf(layout, this.page.cube), layout);
     this.openView.update(layout);
     if (this.planner || (this.page.cube.may_plan && (layout.branch || listBranchLevels(layout).length))) this.#plan().then((planner) => planner.update());
-    one("to-overview").hash = toHash({ ...EMPTY, where: layout.where, define: layout.define, period: layout.period && { compare: "previous", ...layout.period } });
+    const { where, branch } = toOneBranch(layout);
+    one("to-overview").hash = toHash({ ...EMPTY, where, branch, define: layout.define, period: layout.period && { compare: "previous", ...layout.period } });
     select(one("top"), layout.top ?? "", "");
     for (const option of one("top").options) if (option.value) option.text = `${nameOfTop(layout.top && layout.sort)} ${option.value}`;
     one("charts").value = layout.chart ?? "";
@@ -120,6 +122,7 @@ export class Controls {
     const { cube, layout, first, change, say } = this.page;
     const { rows, columns, totals } = layout;
     openMenu(button, "More", [
+      ...(findBranch(layout) ? [["Compare with master", () => change(besideMaster(layout, cube.fields))]] : []),
       ["Swap rows and columns", () => change({ ...layout, rows: columns, columns: rows, sort: null, toggled: [], depth: null })],
       [totals ? "Hide totals" : "Show totals", () => change({ ...layout, totals: !totals })],
       ["New measure\u2026", () => this.#editMeasure()],

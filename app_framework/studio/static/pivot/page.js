@@ -29,9 +29,10 @@ const table = new Table(sheet, {
   sort: (column) => {
     const at = column?.member.path ?? [];
     const by = column ? table.layout.values[column.measure] : null;
-    const isSame = layout.sort && layout.sort.by === by && JSON.stringify(layout.sort.at ?? []) === JSON.stringify(at);
+    const { sort } = table.layout;
+    const isSame = sort && sort.by === by && JSON.stringify(sort.at ?? []) === JSON.stringify(at);
     // Numbers begin with the largest, members with the smallest, which is their order anyway.
-    const next = !isSame ? { by, at, descending: true } : by !== null && layout.sort.descending ? { by, at, descending: false } : null;
+    const next = !isSame ? { by, at, descending: true } : by !== null && sort.descending ? { by, at, descending: false } : null;
     change({ ...layout, sort: next });
   },
   toggle: (row) => {
@@ -118,7 +119,7 @@ const draw = () => {
   if (!hasRows && isFiltered) status.append(" ", action("Remove the filters", () => change({ ...layout, where: {}, only: [], having: {}, period: null })));
   const range = layout.period?.range;
   if (!hasRows && typeof range === "string" && !range.includes(" as of ")) status.append(" ", action("Count from the latest data", () => change({ ...layout, period: { ...layout.period, range: range + OF_LATEST } })));
-  one("incomplete").textContent = shown.grid.marks?.notes.join(" ") ?? "";
+  one("incomplete").textContent = shown.grid.listNotes().join(" ");
   showZone();
   showMissing(answers[0]);
   showHints(listHints(answers));
