@@ -188,7 +188,7 @@ def test_only_a_response_that_is_asked_for_its_state_has_it(viewer):
         viewer.post("/embed/cubes/sales/periods", json={"periods": [{}]}, headers=asking),
     ]
     assert len({response.headers["x-state"] for response in responses}) == 1
-    assert "x-source-age" not in responses[0].headers  # its table polls no source
+    assert len({response.headers["x-process"] for response in responses}) == 1
     assert "x-state" not in viewer.post("/cubes/sales/query", json=query).headers  # the same one, from the cache
 
 

@@ -69,9 +69,13 @@ class Visitor:
         self.messages = []
         self.page = browser.new_page()
         self.page.on("request", lambda request: "authorization" in request.headers and self.requests.append(request))
-        self.page.on("websocket", lambda socket: socket.on("framereceived", lambda text: self.messages.append(text)))
+        self.page.on("websocket", lambda socket: socket.on("framereceived", self._note_message))
         site.open(self.page, shop, seconds)
         self._node = site.node
+
+    def _note_message(self, text):
+        if '"pong"' not in text:
+            self.messages.append(text)
 
     def embed(self, dashboard="Sales", sockets=1):
         self.page.evaluate("(dashboard) => cubes.embed(board, {dashboard}).then(() => {})", dashboard)
