@@ -28,7 +28,7 @@ from app_framework.client import (
 )
 from app_framework.database import Insert
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap import CubeQuery, Manager
+from app_framework.olap import Cube, CubeQuery, Manager
 from app_framework.tables import KeyedTables
 from app_framework.testing import Client, ContextRunner, CubeTester, DistributionTestHelper
 from tests.client.typed_rows import CUBE, DAY, ONE, THREE, WIDE
@@ -201,14 +201,14 @@ def test_a_warning_that_nobody_asked_for_refuses_objects(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     marks = ({"node": "a", "members": {}, "reason": "behind"},)
-    query = Manager.query
+    query = Cube._query_in_bulk
 
     async def mark(*arguments: Any) -> object:
         found = await query(*arguments)
         found.partial, found.missing = True, marks
         return found
 
-    monkeypatch.setattr(Manager, "query", mark)
+    monkeypatch.setattr(Cube, "_query_in_bulk", mark)
     answer = context[Cubes]["sales"].query("orders")
     with pytest.raises(UnavailableProblemError, match='unavailable="partial"'):
         answer.to_objects(dict)

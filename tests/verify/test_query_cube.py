@@ -9,6 +9,7 @@ import pytest
 
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, CubeQuery
+from app_framework.olap.execution.fetching import Fetching
 from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.plan_splitter import Split
@@ -63,10 +64,10 @@ def test_a_node_that_is_left_out_is_found(world: QueryNode, monkeypatch: pytest.
     cells = CellMerger.cells
 
     async def of_one_node(
-        merger: CellMerger, split: Split, gathered: Sequence[ApplicationPart], query: CubeQuery
+        merger: CellMerger, split: Split, gathered: Sequence[ApplicationPart], query: CubeQuery, fetching: Fetching
     ) -> CellSet:
         first = [replace(part, tables=tuple(tables[:1] for tables in part.tables)) for part in gathered]
-        return await cells(merger, split, first, query)
+        return await cells(merger, split, first, query, fetching)
 
     monkeypatch.setattr(CellMerger, "cells", of_one_node)
     with pytest.raises(WrongAnswerError):
