@@ -8,7 +8,9 @@ def command(connection: Connection) -> None: ...
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Mapping
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -57,7 +59,8 @@ class Connection:
             ProblemError: if the node refuses the request.
         """
         try:
-            from app_framework.client import connect
+            with without_httpx_command():
+                from app_framework.client import connect
         except ModuleNotFoundError as error:
             text = f"Connecting to a node requires '{error.name}', which is not installed."
             raise CommandError(text, install_command("app-framework-starter-cluster")) from error
@@ -81,6 +84,19 @@ class Connection:
             return TlsFiles(self.certificate, authorities=self.ca).client_context()
         except TlsFileError as error:
             raise CommandError(f"{error.file} {error.reason}.", error.advice) from None
+
+
+@contextmanager
+def without_httpx_command() -> Iterator[None]:
+    """Keep httpx from loading its own command. Where rich is installed, that takes longer than httpx itself."""
+    if "httpx" in sys.modules:
+        yield
+        return
+    sys.modules["httpx._main"] = None  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        del sys.modules["httpx._main"]
 
 
 def connecting(function: Callable[..., None]) -> Callable[..., None]:
