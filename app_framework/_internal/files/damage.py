@@ -68,7 +68,9 @@ def _run_pragma(connection: sqlite3.Connection, name: str) -> str:
 
 def check_json_text(connection: sqlite3.Connection, table: str, text: str) -> str:
     """Find zeros in JSON. The last page of a long value has no structure, so SQLite accepts zeros in its place."""
-    found = connection.execute(f"SELECT 1 FROM {table} WHERE instr(CAST({text} AS BLOB), x'00') LIMIT 1")  # noqa: S608
+    # `printf` stops at the first zero, and finds it sooner than `instr`. The dot keeps its result from being null.
+    is_cut = f"length(CAST(printf('%s.', {text}) AS BLOB)) <= length(CAST({text} AS BLOB))"
+    found = connection.execute(f"SELECT 1 FROM {table} WHERE {is_cut} LIMIT 1")  # noqa: S608
     return describe_corruption(f"one of its {table} has zeros in place of text") if found.fetchall() else ""
 
 

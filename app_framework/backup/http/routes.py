@@ -309,6 +309,7 @@ class _BackupBody:
     async def save(self, path: Path, size: int, sha256: str) -> None:
         """Write the next bytes into a file."""
         read = hashlib.sha256()
+        waiting = bytearray()
         with path.open("wb") as file:
             left = size
             while left:
@@ -317,8 +318,11 @@ class _BackupBody:
                     raise InvalidBodyError(f"{left:,} bytes of the backup are missing")
                 part, self._rest = part[:left], part[left:]
                 read.update(part)
-                await asyncio.to_thread(file.write, part)
+                waiting += part
                 left -= len(part)
+                if len(waiting) >= PIECE_BYTES or not left:  # a thread for each small part costs more than its write
+                    await asyncio.to_thread(file.write, waiting)
+                    waiting.clear()
         if read.hexdigest() != sha256:
             raise InvalidBodyError("the bytes of the backup have changed on their way")
 
