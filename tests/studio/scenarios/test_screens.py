@@ -3,15 +3,21 @@
 import pytest
 from playwright.sync_api import expect
 
-from app_framework import Application
 from tests.chromium import needs_chromium, window
 from tests.studio.actions.accessibility import complaints
-from tests.studio.pivot_page import Pivot
+from tests.studio.scenarios.actions import (
+    BY_CITY,
+    edit_cell,
+    name_scenario,
+    open_pivot,
+    open_review,
+    press,
+    save,
+    scale,
+)
 from tests.studio.scenarios.bakery import PASSWORD, SALES, Plan, configure, fill_tables, read_rows, run_node
 
 pytestmark = [pytest.mark.browser, needs_chromium]
-APPLICATION = Application("bakery")
-BY_CITY = {"rows": ["city"], "values": ["revenue"]}
 
 
 @pytest.fixture(scope="module")
@@ -31,51 +37,6 @@ def http(node):
 def page(chromium):
     with window(chromium) as page:
         yield page
-
-
-def open_pivot(page, http, user="writer", cube="sales", **layout):
-    url = str(http.base_url).rstrip("/")
-    if user:
-        page.goto(f"{url}/login?next=/login/sessions")
-        page.get_by_label("Name").fill(user)
-        page.get_by_label("Password").fill(PASSWORD)
-        page.get_by_role("button", name="Log in").click()
-        page.wait_for_url("**/login/sessions")
-    return Pivot(page, url, cube).open(**layout)
-
-
-def press(place, name):
-    place.get_by_role("button", name=name, exact=True).click()
-
-
-def edit_cell(pivot, number):
-    pivot.table.get_by_text(number, exact=True).first.click()
-    pivot.choose("Edit rows in a scenario")
-    return pivot.page.get_by_test_id("editor")
-
-
-def name_scenario(page, name):
-    page.get_by_role("dialog").get_by_label("Name").fill(name)
-    press(page, "Create")
-    expect(page.get_by_test_id("scenario")).to_contain_text(f"Scenario {name.replace(' ', '-')}")
-
-
-def scale(editor, percent, preview):
-    press(editor, "Change by a percentage…")
-    editor.page.get_by_label("Change in %").fill(percent)
-    expect(editor.page.get_by_test_id("preview")).to_contain_text(preview)
-    press(editor.page, "Apply")
-    expect(editor.get_by_test_id("unsaved")).to_contain_text("Changed price")
-
-
-def save(editor, told):
-    press(editor, "Save")
-    expect(editor.get_by_test_id("unsaved")).to_have_text(told)
-
-
-def open_review(page):
-    press(page, "Review…")
-    return page.get_by_test_id("review")
 
 
 def test_a_writer_plans_compares_and_approves_and_master_changes_only_then(page, http):
@@ -203,29 +164,11 @@ def test_each_kind_of_conflict_is_shown_and_settled(page, http, side):
     expect(review.get_by_role("button", name="Approve")).to_be_disabled()
     for left in range(6, 0, -1):
         expect(review.locator("[data-kind=conflict]")).to_have_count(left)
+        if left == 1:
+            expect(review).to_contain_text("in a cube that has it")
+            open_pivot(page, http, None, "visits", branch="plan", values=["guests"])
+            open_review(page)
         review.get_by_role("button", name=side).first.click()
     review.get_by_role("button", name="Approve").click()
     expect(page.get_by_test_id("told")).to_contain_text("Approved")
     assert {cube: read_rows(http, cube) for cube in planned} == (planned if side.startswith("Keep") else master)
-
-
-@pytest.mark.distribution("nats")
-def test_a_scenario_is_planned_on_one_node_and_approved_on_another(page, distribution):
-    nodes = distribution.cluster(APPLICATION, nodes=3, properties=configure("abc"))
-    a, b, c = (node.client for node in nodes)
-    fill_tables(a)
-    master = read_rows(a, "sales")
-    pivot = open_pivot(page, a, user=None, **BY_CITY)
-    editor = edit_cell(pivot, "500.00")
-    name_scenario(page, "dearer")
-    scale(editor, "10", "500.00 → 550.00")
-    press(editor, "Delete row 1")
-    save(editor, "Saved 1 row.")
-    pivot = open_pivot(page, b, user=None, branch="dearer", **BY_CITY)
-    review = open_review(page)
-    expect(review).to_contain_text("249 changed1 deleted")
-    assert [read_rows(http, "sales") for http in (a, b, c)] == [master] * 3
-    press(review, "Approve 250 changes")
-    expect(page.get_by_test_id("told")).to_contain_text("Approved")
-    pivot.shows(["Total", "638.78"], ["Graz", "90.98"], ["Linz", "547.80"])
-    assert read_rows(c, "sales") == read_rows(c, "sales", "dearer") != master

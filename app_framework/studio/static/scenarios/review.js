@@ -55,7 +55,7 @@ export class Review {
 
   /** @param {ChangedTable} table */
   #drawTable(table) {
-    const counts = Object.keys(KINDS).filter((kind) => table.counts[kind]).map((kind) => el("span", { class: `kind ${kind}` }, kind === "conflict" ? count(table.counts[kind], kind) : `${table.counts[kind].toLocaleString()} ${kind}`));
+    const counts = Object.keys(KINDS).filter((kind) => table.counts[kind]).map((kind) => el("span", { class: `change-kind ${kind}` }, kind === "conflict" ? count(table.counts[kind], kind) : `${table.counts[kind].toLocaleString()} ${kind}`));
     const totals = table.totals.map(({ column, before, after, difference }) => {
       const [old, now, by] = writeSums(before, after, difference);
       return el("p", { class: "small", "data-testid": "total" }, `Total of ${column} in these rows: ${old} \u2192 `, el("strong", {}, now), ` (${Number(difference) > 0 ? "+" : ""}${by})`);
@@ -81,9 +81,9 @@ export class Review {
     });
     const mayEdit = this.options.editable.includes(table.name);
     const undo = mayEdit && kind !== "conflict" && button("Undo", () => this.#edit(table, [{ before: after, after: before }]));
-    const row = el("tr", { "data-kind": kind }, el("th", { scope: "row" }, el("span", { class: `kind ${kind}` }, KINDS[kind])), cells, el("td", { class: "act" }, undo));
+    const row = el("tr", { "data-kind": kind }, el("th", { scope: "row" }, el("span", { class: `change-kind ${kind}` }, KINDS[kind])), cells, el("td", { class: "act" }, undo));
     if (kind !== "conflict") return [row];
-    const choices = mayEdit ? [button("Keep the scenario\u2019s", () => this.#edit(table, settle(change, true))), " ", button("Take master\u2019s", () => this.#edit(table, settle(change, false)))] : [];
+    const choices = mayEdit ? [button("Keep the scenario\u2019s", () => this.#edit(table, settle(change, true))), " ", button("Take master\u2019s", () => this.#edit(table, settle(change, false)))] : ["Somebody who may change this table can choose a side, in a cube that has it."];
     return [row, el("tr", { class: "trouble" }, el("td", { colspan: table.columns.length + 2 }, el("p", {}, `${explainConflict(table, change)} `, el("span", { class: "sides" }, choices))))];
   }
 
