@@ -160,6 +160,7 @@ def test_nothing_is_renamed_if_a_dashboard_changes_meanwhile(page: Page, store: 
     enter_name(page, "Goods")
     expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("nothing was renamed")
     assert store.read().keys() == {("sales", "Items"), ("*", "Monday")}
+    page.unroute_all()
     find_button(page, "Rename").click()
     expect(page.get_by_test_id("told")).to_contain_text("also on 1 dashboard")
     assert store.read()["*", "Monday"].count("Goods") == 2
