@@ -238,18 +238,15 @@ document.addEventListener("visibilitychange", () => !document.hidden && isStale 
 // ---- the address ----
 
 const first = { ...EMPTY, ...cube.first };
-const fromPerspective = async (old) => (await loadScript("pivot/model/perspective.js")).converted(cube, old);
 const besideModel = async (found) => (Object.keys(found?.define ?? {}).some((name) => Object.hasOwn(cube.own, name)) ? (await loadScript("pivot/own/kept_fields.js")).separateFromModel(cube, found) : found);
 
 const open = async () => {
   let found = null;
   let about = "";
   try {
-    const old = location.hash.startsWith("#layout=");
-    found = old ? await fromPerspective(location.hash) : await besideModel(fromHash(location.hash));
-    if (old) history.replaceState(null, "", toHash(found));
+    found = await besideModel(fromHash(location.hash));
   } catch (error) {
-    if (!(error instanceof UnreadableLayoutError || error instanceof RefusedError)) throw error;
+    if (!(error instanceof UnreadableLayoutError)) throw error;
     about = "The layout in this link cannot be read; showing the default layout.";
   }
   // Addresses of the API name a branch before the #.
@@ -265,7 +262,7 @@ const opened = open();
 
 const { Controls, loadColumns } = await loadScript("pivot/controls.js");
 await Promise.all([opened, loadColumns(cube)]);
-controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, showError, fromPerspective, besideModel, get layout() { return layout; }, get shown() { return shown; } });
+controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, showError, besideModel, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);
 if (shown) controls.follow(shown);
 if (!running && layout.values.length) root.dataset.ready = "";
