@@ -8,6 +8,8 @@ import yaml
 from app_framework import Application
 from app_framework.testing import ContextRunner
 
+APPLICATION = Application("bakery")
+"""Real nodes import the module that has it, so it is not in one that imports Playwright."""
 PASSWORD = "a long password"
 MODEL = """
 database:

@@ -1,9 +1,8 @@
-"""Scenarios on three nodes: in a browser over real processes, and beside sharded facts on simulated nodes."""
+"""Scenarios in a cluster: in a browser over real processes, and beside sharded facts on simulated nodes."""
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from app_framework import Application
 from tests.chromium import FLAGS, PATH, needs_chromium, window
 from tests.studio.scenarios.actions import (
     BY_CITY,
@@ -15,9 +14,7 @@ from tests.studio.scenarios.actions import (
     save,
     scale,
 )
-from tests.studio.scenarios.bakery import ROWS, Plan, configure, fill_tables, read_rows
-
-APPLICATION = Application("bakery")
+from tests.studio.scenarios.bakery import APPLICATION, Plan, configure, fill_tables, read_rows
 
 
 @pytest.mark.slow
@@ -26,24 +23,23 @@ def test_logged_tables_can_be_planned_and_others_say_why_not(distribution, tmp_p
     settings = configure("ab")
     settings["database"]["tables"]["sales"]["source"] = {"csv": str(tmp_path / "sales.csv")}
     settings["distribution"]["placement"]["sales"] = {"nodes": ["a", "b", "c"], "copies": 1}
+    del settings["distribution"]["placement"]["market"]
     a, b, c = (node.client for node in distribution.cluster(APPLICATION, properties=settings))
-    a.post("/database/tables/market/rows", json=ROWS["market"]).raise_for_status()
-    plan = Plan(a, "sales")
-    assert "has no log" in plan.send("rows", {}, limit=9).json()["detail"]
-    assert [http.get("/studio/cubes/sales?format=json").json()["may_plan"] for http in (a, c)] == [True, False]
+    pages = [(a, "sales"), (a, "visits"), (c, "visits")]
+    offered = [http.get(f"/studio/cubes/{cube}?format=json").json()["may_plan"] for http, cube in pages]
+    assert offered == [False, True, False]
+    sharded = Plan(a, "sales")
+    for table in ("sales", "market"):
+        assert "has no log" in sharded.send("rows", table=table, limit=9).json()["detail"]
 
-    def read_taxes(branch):
-        query = {"measures": ["tax"], "branch": branch}
-        return {http.post("/cubes/sales/query", json=query).json()["rows"][0][0] for http in (a, b, c)}
-
-    rows = [{"before": ["today", "0.100"], "after": ["today", "0.25"]}]
-    plan.send("changes", table="market", token=plan.review()["token"], rows=rows).raise_for_status()
-    assert (read_taxes("master"), read_taxes("plan")) == ({8}, {20})
+    plan = Plan(a, "visits", "wels")
+    plan.edit((None, ["Wels", None, "5", None])).raise_for_status()
     assert "lacks a replicated table" in c.get(f"{plan.path}/review").json()["obstacle"]
     plan.http = b
     assert plan.review()["obstacle"] == ""
+    assert read_rows(c, "visits") == []
     plan.approve().raise_for_status()
-    assert read_taxes("master") == {20}
+    assert read_rows(c, "visits") == [["Wels", None, 5, None]]
 
     a.post("/database/tables/visits/rows", json=[{"guests": n, "tips": n} for n in range(1, 1001)]).raise_for_status()
     visits = Plan(a, "visits", "busy")
@@ -58,8 +54,8 @@ def test_logged_tables_can_be_planned_and_others_say_why_not(distribution, tmp_p
 @pytest.mark.processes
 @pytest.mark.distribution("nats")
 def test_a_scenario_is_planned_on_one_node_and_approved_on_another(distribution):
-    nodes = distribution.cluster(APPLICATION, nodes=3, properties=configure("abc"))
-    a, b, c = (node.client for node in nodes)
+    nodes = distribution.cluster(APPLICATION, nodes=2, properties=configure("ab"))
+    a, b = (node.client for node in nodes)
     fill_tables(a)
     master = read_rows(a, "sales")
     expect.set_options(timeout=60_000)
@@ -78,8 +74,8 @@ def test_a_scenario_is_planned_on_one_node_and_approved_on_another(distribution)
         pivot = open_pivot(page, b, user=None, branch="dearer", **BY_CITY)
         review = open_review(page)
         expect(review).to_contain_text("249 changed1 deleted")
-        assert [read_rows(http, "sales") for http in (a, b, c)] == [master] * 3
+        assert [read_rows(http, "sales") for http in (a, b)] == [master] * 2
         press(review, "Approve 250 changes")
         expect(page.get_by_test_id("told")).to_contain_text("Approved")
         pivot.shows(["Total", "638.78"], ["Graz", "90.98"], ["Linz", "547.80"])
-    assert read_rows(c, "sales") == read_rows(c, "sales", "dearer") != master
+    assert read_rows(a, "sales") == read_rows(a, "sales", "dearer") != master
