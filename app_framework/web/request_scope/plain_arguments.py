@@ -2,7 +2,7 @@
 
 For each request, FastAPI's solver examines the annotation of every parameter again, and parses the query, the headers
 and the cookies even if the handler uses none of them. A plan says in advance under which key each value is. FastAPI's
-own functions still validate the values, choose the defaults and read the body, because its releases differ in these.
+own functions still validate the values and the body, and choose the defaults, because its releases differ in these.
 
 A plan exists only for single values that have no validator of the application. So nobody notices that a request with a
 wrong or missing value is read again by the solver, which then reports the errors.
@@ -22,6 +22,7 @@ from uuid import UUID
 
 from fastapi.dependencies import utils
 from fastapi.dependencies.models import Dependant
+from fastapi.params import Form
 from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
 
@@ -45,6 +46,7 @@ class PlainArguments:
     handler: Dependant
     path: tuple[_Parameter, ...]
     query: tuple[_Parameter, ...]
+    whole_body: ModelField | None  # the only parameter of the body, unless that is a form
 
     async def solve(
         self, request: HTTPConnection, arguments: Mapping[str, Any], components: Mapping[str, Any]
@@ -67,7 +69,11 @@ class PlainArguments:
             if not _read_values(self.query, query, values):
                 return None
         errors: list[Any] = []
-        if self.handler.body_params:
+        if self.whole_body is not None and not arguments["embed_body_fields"]:
+            values[self.whole_body.name], errors = utils._validate_value_with_model_field(
+                field=self.whole_body, value=arguments["body"], values={}, loc=("body",)
+            )
+        elif self.handler.body_params:
             body, errors = await utils.request_body_to_args(
                 self.handler.body_params, arguments["body"], arguments["embed_body_fields"]
             )
@@ -85,7 +91,9 @@ def plan_arguments(handler: Dependant) -> PlainArguments | None:
         return None
     path = tuple(map(_plan_parameter, handler.path_params))
     query = tuple(map(_plan_parameter, handler.query_params))
-    return PlainArguments(handler, path, query)
+    bodies = handler.body_params
+    is_whole = len(bodies) == 1 and not isinstance(bodies[0].field_info, Form)
+    return PlainArguments(handler, path, query, bodies[0] if is_whole else None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -217,6 +217,7 @@ def _list_other_parameters(component: Any, counters: Counters) -> list[inspect.P
         _declare("second_catalog", component),
         _declare("order", Order),
         _declare("note", Annotated[int, Body()], 0),
+        _declare("wrapped", Annotated[Order | None, Body(embed=True)], None),
         _declare("request", Request),
         _declare("response", Response),
         _declare("host", Annotated[str, Header()]),
