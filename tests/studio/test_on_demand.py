@@ -50,3 +50,13 @@ def test_a_dialog_says_why_it_does_not_open(page: Page, url: str, step: str) -> 
     choose(page, "More", "New measure")
     expect(page.get_by_role("dialog")).to_be_visible()
     page.goto("about:blank")
+
+
+def test_the_controls_come_after_an_outage_during_the_first_load(page: Page, url: str) -> None:
+    page.goto("about:blank")
+    page.route("**/pivot/controls.js*", lambda route: route.abort())
+    page.goto(f"{url}/studio/cubes/sales")
+    expect(page.get_by_role("alert")).to_have_text("The node cannot be reached.")
+    page.unroute_all()
+    expect(page.get_by_role("button", name="Export")).to_be_enabled()
+    expect(page.get_by_role("alert")).to_have_count(0)

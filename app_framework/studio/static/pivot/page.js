@@ -260,7 +260,13 @@ const open = async () => {
 addEventListener("popstate", open);
 const opened = open();
 
-const { Controls, loadColumns } = await loadScript("pivot/controls.js");
+// No click would ask for them again.
+const loadControls = () => loadScript("pivot/controls.js").catch(async ({ message }) => {
+  showError(message);
+  await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+  return loadControls().finally(() => tell(""));
+});
+const { Controls, loadColumns } = await loadControls();
 await Promise.all([opened, loadColumns(cube)]);
 controls = new Controls({ cube, table, first, change, renew, cancel, refresh, say, tell, showError, besideModel, get layout() { return layout; }, get shown() { return shown; } });
 controls.update(layout);
