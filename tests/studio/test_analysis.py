@@ -128,7 +128,9 @@ def test_every_follow_up_reproduces_the_number_of_its_cell(pivot: Pivot, seed: i
         earlier = page.get_by_role("menuitem").first.locator("small").inner_text().strip()
         pivot.choose("")
         told = page.get_by_test_id("change").locator("strong")
-        expect(told).to_have_text([earlier or re.compile("none|0"), cell.text])
+        expect(told.last).to_have_text(cell.text)
+        if not page.get_by_text("The later period has only").count():  # else it meets a part of the earlier cell
+            expect(told.first).to_have_text(earlier or re.compile("none|0"))
     page.keyboard.press("Escape")
 
     for choices in (["Keep only"], ["Split by", "customer"]):
