@@ -103,7 +103,7 @@ def _open(
 
 
 def _ask(world: QueryNode, queries: Sequence[CubeQuery]) -> Sequence[object]:
-    return world._wait(Manager([Catalog("all", [world.cube])]).query_all([("world", query) for query in queries]))
+    return world.wait(Manager([Catalog("all", [world.cube])]).query_all([("world", query) for query in queries]))
 
 
 def _case(

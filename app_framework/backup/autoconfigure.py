@@ -101,7 +101,7 @@ class RecoveryService(Lifecycle):
         """Restore the data. The node has to be in its cluster for that, and responds to health probes meanwhile."""
         if self.recovery is not None:
             report = _refuse_requests(self.context)
-            await self.context._connect_early()
+            await self.context.connect_early()
             with uncounted_time():
                 await self.recovery.run(self.backups, self.cluster, report)
 

@@ -47,7 +47,7 @@ def list_installations(repository: BackupRepository) -> list[InstallationBackups
     found: dict[str, InstallationBackups] = {}
     origins: dict[str, str] = {}
     for item in repository.names():
-        for label in repository._list_labels(*item):
+        for label in repository.list_labels(*item):
             installation = found.setdefault(label.installation, InstallationBackups(label.installation))
             installation.labels.setdefault(item, []).append(label)
             if label.restored_from:
@@ -109,7 +109,7 @@ def _describe(repository: BackupRepository, installations: Sequence[Installation
         last = max(labels[-1].time for labels in installation.labels.values())
         contents = []
         for item in list(installation.labels)[:ITEMS_SHOWN_MAX]:
-            newest = repository._select([installation.id]).newest(*item)
+            newest = repository.select([installation.id]).newest(*item)
             counts = [f" ({newest.facts[name]} {name})" for name in COUNTS if newest and name in newest.facts]
             contents.append("/".join(item) + "".join(counts))
         if more := len(installation.labels) - len(contents):

@@ -31,7 +31,7 @@ def mark_deleted(
         deleted: the ids of its deleted databases and tables.
         now: the time.
     """
-    if (writer := repository._writer) is None or not deleted:
+    if (writer := repository.writer) is None or not deleted:
         return
     stored = {(kind, name) for kind in REPLICATED for name in repository.storage.folders(kind)}
     for item in sorted(stored - {*present}):
@@ -47,7 +47,7 @@ def mark_deleted(
 def explain_deletion(repository: BackupRepository, item: BackupItem, until: datetime | None = None) -> str:
     """Return why a restore of everything, as of some time, leaves an item out; empty if it does not."""
     for backup_id in repository.ids(*item, until=until)[-1:]:
-        for installation in repository._lineage or ():
+        for installation in repository.lineage or ():
             sentinel = _locate_sentinel(item, installation, backup_id)
             if (data := repository.storage.read(f"{sentinel}/{MANIFEST}")) is None:
                 continue
@@ -65,7 +65,7 @@ def explain_deletion(repository: BackupRepository, item: BackupItem, until: date
 
 def _select_predecessors(repository: BackupRepository, fingerprint: str) -> BackupRepository:
     found = list_installations(BackupRepository(repository.storage))
-    return repository._select(
+    return repository.select(
         next((installation.lineage for installation in found if installation.fingerprint == fingerprint), ())
     )
 

@@ -40,7 +40,7 @@ def spare_last_backups(
         expired: the backups that are old enough.
         deleted: the ids of the files that a user has deleted.
     """
-    labels = repository._list_labels(*item)
+    labels = repository.list_labels(*item)
     retained = {label.id for label in labels} - {label.id for label in expired}
     former = [own for id_, own in group_former_files(labels).items() if id_ not in deleted]
     retained |= {own[-1].id for own in former}
@@ -74,7 +74,7 @@ def describe_former_files(
 ) -> list[str]:
     """Return a sentence for each former file of an item, with the command that restores it."""
     ids = {*repository.ids(*item, until=until)}
-    former = group_former_files([label for label in repository._list_labels(*item) if label.id in ids])
+    former = group_former_files([label for label in repository.list_labels(*item) if label.id in ids])
     last = (repository.read(*item, own[-1].id) for id_, own in former.items() if id_ not in deleted)
     return [
         f"{backup.path} is the last backup of a file that was replaced, and newer backups may lack its data. Restore "
@@ -95,13 +95,13 @@ def describe_restore(backup: Backup) -> str:
 def find_gaps(repository: BackupRepository, until: datetime | None = None) -> list[str]:
     """Return what a restore of everything lacks, as far as the backups show."""
     newest = {item: found for item in repository.names() if (found := repository.newest(*item, until=until))}
-    lists = map(repository._read_contents, sorted(newest.values(), key=lambda backup: backup.id, reverse=True))
+    lists = map(repository.read_contents, sorted(newest.values(), key=lambda backup: backup.id, reverse=True))
     contents = next((listed for listed in lists if listed is not None), [])
     gaps = [f"{'/'.join(item)} existed, but has no backup" for item in contents if item not in newest]
     for item, backup in newest.items():
         for id_ in filter(ID.match, repository.storage.folders("/".join(item))):
             is_wanted = id_ > backup.id and (until is None or time_of(id_) <= until)
-            if is_wanted and repository._read_undamaged(*item, id_) is None:
+            if is_wanted and repository.read_undamaged(*item, id_) is None:
                 gaps.append(f"{'/'.join(item)}/{id_} has no readable manifest, so {backup.id} is the newest backup")
         if is_file_kind(backup.kind):
             gaps += describe_former_files(repository, item, until=until)

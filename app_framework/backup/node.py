@@ -58,7 +58,7 @@ class NodeBackups:
         self.address = address
         self.sources: dict[str, BackupSource] = {}
         self._folder = folder
-        for source in (source for source in sources if not source._is_unused):
+        for source in (source for source in sources if not source.is_unused):
             kind = getattr(source, "kind", "")
             name = type(source).__name__
             if not KIND.fullmatch(kind):
@@ -85,9 +85,9 @@ class NodeBackups:
             _check_name(kind, name)
         return found
 
-    async def _list_deleted_ids(self) -> list[str]:
+    async def list_deleted_ids(self) -> list[str]:
         """Return the ids of the deleted databases and tables."""
-        return sorted({id_ for source in self.sources.values() for id_ in await source._list_deleted_ids()})
+        return sorted({id_ for source in self.sources.values() for id_ in await source.list_deleted_ids()})
 
     async def check_majority(self) -> None:
         """Check that the cluster can decide, without which nobody knows whether a backup has everything.
@@ -96,7 +96,7 @@ class NodeBackups:
             NoQuorumError: it cannot.
         """
         for source in self.sources.values():
-            await source._check_majority()
+            await source.check_majority()
 
     def provide_key(self) -> Path:
         """Return the file by which a client shows that it can read the data folder."""
@@ -161,9 +161,10 @@ class NodeBackups:
         with blame_backup(f"{kind}/{name}"):
             return list(await self.find_source(kind, name).restore(name, files, facts) or ())
 
-    async def _replace_rows(self, kind: str, name: str, files: Sequence[Path], table: str) -> list[str]:
+    async def replace_rows(self, kind: str, name: str, files: Sequence[Path], table: str) -> list[str]:
+        """Give a table the rows that it has in the files of a backup, and return the notes for the operator."""
         with blame_backup(f"{kind}/{name}"):
-            return list(await self.find_source(kind, name)._replace_rows(name, files, table))
+            return list(await self.find_source(kind, name).replace_rows(name, files, table))
 
 
 def _check_name(kind: str, name: str) -> None:

@@ -82,7 +82,7 @@ def prepare_recovery(folder: Path, node: str, address: str, installation: str) -
     check_reachable(address)
     repository = BackupRepository(open_storage(address))
     chosen = choose_installation(repository, state.source if state else installation)
-    repository = repository._select(chosen.lineage)
+    repository = repository.select(chosen.lineage)
     names = []
     for item in repository.names():
         if deletion := explain_deletion(repository, item):
@@ -242,7 +242,7 @@ class Recovery(PendingRestore):
             await asyncio.to_thread(self._note_begin, backup)
             chain = await asyncio.to_thread(self._repository.chain, backup)
             with node.spool(2 * total(chain)) as folder:
-                files = await asyncio.to_thread(self._repository._copy_files, chain, folder)
+                files = await asyncio.to_thread(self._repository.copy_files, chain, folder)
                 facts = {**backup.facts, "isRecovery": True} if kind in REPLICATED else backup.facts
                 notes = await node.restore(kind, name, files, facts)
         elif self._has_begun(backup):  # an earlier start has restored it
@@ -253,7 +253,7 @@ class Recovery(PendingRestore):
             self.note_gap(f"{backup.path} is not restored, because {kind}/{name} has content")
             notes = []
         if is_in_cluster:
-            notes = await node.sources[kind]._expect_nodes(name, backup.facts, notes)
+            notes = await node.sources[kind].expect_nodes(name, backup.facts, notes)
         for note in notes:
             _logger.warning("%s", note)
 

@@ -113,21 +113,21 @@ class BackupRepository:
 
     def __init__(self, storage: Storage) -> None:
         self.storage = storage
-        self._lineage: Sequence[str] | None = None
-        self._writer: Installation | None = None
-        self._contents: Sequence[BackupItem] | None = None  # the shared items of the writer, if it knows them
+        self.lineage: Sequence[str] | None = None
+        self.writer: Installation | None = None
+        self.contents: Sequence[BackupItem] | None = None  # the shared items of the writer, if it knows them
         self._labels: dict[BackupItem, dict[str, Label]] = {}  # those that were read, which never change
 
-    def _select(self, lineage: Sequence[str]) -> BackupRepository:
+    def select(self, lineage: Sequence[str]) -> BackupRepository:
         """Return a view with the backups of an installation and its predecessors, given their ids."""
         view = copy(self)
-        view._lineage = lineage
+        view.lineage = lineage
         return view
 
-    def _open_for(self, installation: Installation) -> BackupRepository:
+    def open_for(self, installation: Installation) -> BackupRepository:
         """Return a view with the backups of an installation, which labels new backups with it."""
-        view = self._select([installation.id])
-        view._writer = installation
+        view = self.select([installation.id])
+        view.writer = installation
         return view
 
     # -- reading -------------------------------------------------------------------------------------------------------
@@ -140,7 +140,7 @@ class BackupRepository:
                 kind
             ):  # the address may also have folders of other programs
                 found += [(kind, name) for name in self.storage.folders(kind) if self.ids(kind, name)]
-        return found if self._lineage is None else [item for item in found if self.ids(*item)]
+        return found if self.lineage is None else [item for item in found if self.ids(*item)]
 
     def ids(self, kind: str, name: str, *, until: datetime | None = None) -> list[str]:
         """Return the ids of the complete backups of one item, in the order in which they were made.
@@ -150,14 +150,14 @@ class BackupRepository:
             name: its name.
             until: the time of the last one.
         """
-        return [label.id for label in select_until(self._list_labels(kind, name), until)]
+        return [label.id for label in select_until(self.list_labels(kind, name), until)]
 
-    def _list_labels(self, kind: str, name: str) -> list[Label]:
+    def list_labels(self, kind: str, name: str) -> list[Label]:
         """Return the labels of the backups of one item in this view, in their order."""
         labels = self._read_labels(kind, name)
         if any(not label.number for label in labels) and (owner := self._find_adopter()):
             labels = [label if label.number else replace(label, installation=owner) for label in labels]
-        return [label for label in labels if self._lineage is None or label.installation in self._lineage]
+        return [label for label in labels if self.lineage is None or label.installation in self.lineage]
 
     def _read_labels(self, kind: str, name: str) -> list[Label]:
         """Return the labels of all installations, as they are stored."""
@@ -188,7 +188,7 @@ class BackupRepository:
         data = self.storage.read(f"{kind}/{name}/{id_}/{LABEL}")
         return label if data is None else label.with_file(data)
 
-    def _read_contents(self, backup: Backup) -> list[BackupItem] | None:
+    def read_contents(self, backup: Backup) -> list[BackupItem] | None:
         """Return the shared items that the installation had at the time of a backup; None if it does not say."""
         with suppress(ValueError, TypeError, KeyError, AttributeError):
             listed = json.loads(self.storage.read(f"{backup.path}/{LABEL}") or b"")["contents"]
@@ -204,7 +204,7 @@ class BackupRepository:
         Those with a damaged manifest are left out, so that new backups can replace them.
         """
         for backup_id in reversed(self.ids(kind, name, until=until)):
-            if (found := self._read_undamaged(kind, name, backup_id)) is not None:
+            if (found := self.read_undamaged(kind, name, backup_id)) is not None:
                 return found
         return None
 
@@ -259,7 +259,7 @@ class BackupRepository:
         except FileNotFoundError:
             raise DamagedBackupError(backup.path, f"{choose_file_name(backup.kind)} is missing") from None
 
-    def _copy_files(self, chain: Sequence[Backup], folder: Path) -> list[Path]:
+    def copy_files(self, chain: Sequence[Backup], folder: Path) -> list[Path]:
         """Copy the verified files of some backups into a folder, where a restore may change them."""
         files: list[Path] = []
         for backup in chain:
@@ -283,7 +283,8 @@ class BackupRepository:
         except (ValueError, TypeError, KeyError, AttributeError):
             raise DamagedBackupError(f"{kind}/{name}/{id_}", f"{MANIFEST} cannot be read") from None
 
-    def _read_undamaged(self, kind: str, name: str, id_: str) -> Backup | None:
+    def read_undamaged(self, kind: str, name: str, id_: str) -> Backup | None:
+        """Return a backup, or None if its manifest is damaged."""
         with suppress(DamagedBackupError):
             return self.read(kind, name, id_)
         return None
@@ -303,13 +304,13 @@ class BackupRepository:
         Raises:
             BackupAddressError: nothing can be written there.
         """
-        if self._writer is not None and self._writer.is_upgraded:
-            self._adopt_unlabelled(self._writer, kind, name)
-        newest = (self if self._writer else self._select([self._find_adopter() or UNLABELLED])).newest(kind, name)
+        if self.writer is not None and self.writer.is_upgraded:
+            self._adopt_unlabelled(self.writer, kind, name)
+        newest = (self if self.writer else self.select([self._find_adopter() or UNLABELLED])).newest(kind, name)
         time = now.astimezone(UTC)
         for taken in map(time_of, filter(ID.match, self.storage.folders(f"{kind}/{name}"))):
             # Only a label keeps a backup in order after one that a wrong clock has dated ahead.
-            if self._writer is None or taken < time + CLOCK_TOLERANCE:
+            if self.writer is None or taken < time + CLOCK_TOLERANCE:
                 time = max(time, taken + timedelta(milliseconds=1))
         folder = self.storage.working_folder(f"{kind}/{name}")
         try:
@@ -323,7 +324,7 @@ class BackupRepository:
 
     def _has_files(self, backup: Backup) -> bool:
         """Return whether a backup and its full one still have files of the right size, so that another can follow."""
-        full = self._read_undamaged(backup.kind, backup.name, backup.full or backup.id)
+        full = self.read_undamaged(backup.kind, backup.name, backup.full or backup.id)
         return full is not None and all(
             self.storage.size(link.file) == link.size for link in (full, backup) if link.size
         )
@@ -358,11 +359,11 @@ class BackupRepository:
         (new.folder / MANIFEST).write_text(
             json.dumps(manifest, ensure_ascii=False, indent=1), encoding="utf-8", newline="\n"
         )
-        if self._writer is not None:
-            contents = self._contents if new.kind == NODES or len(self._contents or ()) <= CONTENTS_MAX else None
-            (new.folder / LABEL).write_bytes(self._create_label(self._writer, backup).to_bytes(contents))
+        if self.writer is not None:
+            contents = self.contents if new.kind == NODES or len(self.contents or ()) <= CONTENTS_MAX else None
+            (new.folder / LABEL).write_bytes(self._create_label(self.writer, backup).to_bytes(contents))
             if new.kind in REPLICATED and (item_id := content.position.get("id")):
-                self._adopt_unlabelled(self._writer, new.kind, new.name, item_id)
+                self._adopt_unlabelled(self.writer, new.kind, new.name, item_id)
         self.storage.commit(new.folder, backup.path)
         return backup
 
@@ -377,7 +378,7 @@ class BackupRepository:
 
         With `item_id`, the newest of them has to be of the database or table with this id.
         """
-        newest = self._select([UNLABELLED]).newest(kind, name)
+        newest = self.select([UNLABELLED]).newest(kind, name)
         if newest is None or (item_id is not None and newest.position.get("id") != item_id):
             return
         folder = self.storage.working_folder(ADOPTED_BY)
@@ -396,18 +397,18 @@ class BackupRepository:
 
     def remove_old(self, kind: str, name: str, *, before: datetime) -> list[str]:
         """Remove backups of one item that are not needed to restore any time after `before`, and return their ids."""
-        labels = self._list_labels(kind, name)
+        labels = self.list_labels(kind, name)
         retained = set[str]()
         for installation in {label.installation for label in labels}:
             ids = [label.id for label in labels if label.installation == installation]
-            needed = self._select([installation]).newest(kind, name, until=before)
+            needed = self.select([installation]).newest(kind, name, until=before)
             retained.update(ids[ids.index(needed.id) :] if needed else ids)
         retained.update(
             {(label.installation, label.file_id): label.id for label in labels if not label.is_damaged}.values()
         )
-        return self._remove_expired(kind, name, find_unneeded(labels, retained))
+        return self.remove_expired(kind, name, find_unneeded(labels, retained))
 
-    def _remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
+    def remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
         """Remove some backups of one item and the remains of interrupted ones, and return the ids of the former.
 
         Raises:

@@ -167,8 +167,8 @@ class BackupSchedule:
         installation = await self._backups.installation.find()
         if installation.is_restoring:
             raise ServiceUnavailableError("the cluster is still being restored")
-        repository = self._repository._open_for(installation)
-        repository._contents = self._contents
+        repository = self._repository.open_for(installation)
+        repository.contents = self._contents
         return repository
 
     async def items(self) -> list[BackupItem]:
@@ -196,7 +196,7 @@ class BackupSchedule:
         while waiting and self._has_time(began, LOOK_S):
             await asyncio.sleep(LOOK_S)
             for item in tuple(waiting):
-                if self._backups.find_source(*item)._is_deleted(item[1]):
+                if self._backups.find_source(*item).is_deleted(item[1]):
                     waiting.remove(item)
                     self._forget(item)
                     continue
@@ -211,7 +211,7 @@ class BackupSchedule:
 
     async def _mark_deleted(self) -> None:
         try:
-            if deleted := await self._backups._list_deleted_ids():
+            if deleted := await self._backups.list_deleted_ids():
                 repository = await self._open_repository()
                 present = await self._backups.contents()
                 await asyncio.to_thread(mark_deleted, repository, present, deleted, self._clock.now())
@@ -323,21 +323,21 @@ class BackupSchedule:
                 content = await self._backups.write(kind, name, position, new.file)
             backup = await asyncio.to_thread(repository.finish, new, content, by=self._backups.node)
         _logger.info("%s was backed up to %s", backup.path, repository.storage.address)
-        labels = await asyncio.to_thread(repository._list_labels, kind, name)
+        labels = await asyncio.to_thread(repository.list_labels, kind, name)
         expired = await asyncio.to_thread(self._retention.find_expired, labels, self._find_due_after)
-        deleted = await source._list_deleted_ids() if group_former_files(labels) else set()
+        deleted = await source.list_deleted_ids() if group_former_files(labels) else set()
         self.former_files[kind, name] = await asyncio.to_thread(
             describe_former_files, repository, (kind, name), deleted
         )
         expired = await asyncio.to_thread(spare_last_backups, repository, (kind, name), expired, deleted)
         if expired and (fault := await asyncio.to_thread(find_fault, repository, (kind, name), backup.id)):
             if not backup.base:
-                await asyncio.to_thread(repository._remove_expired, kind, name, [Label(backup.id)])
+                await asyncio.to_thread(repository.remove_expired, kind, name, [Label(backup.id)])
                 raise FrameworkError(f"{fault}, right after it was written. Check {repository.storage.address}")
             _logger.warning("%s; a full backup is made before any other one expires", fault)
             return await self._back_up(kind, name, incremental=False)
         try:
-            for removed in await asyncio.to_thread(repository._remove_expired, kind, name, expired):
+            for removed in await asyncio.to_thread(repository.remove_expired, kind, name, expired):
                 _logger.debug("the backup %s/%s/%s was removed", kind, name, removed)
         except (BackupAddressError, PermissionError) as error:  # the new backup is complete all the same
             _logger.warning(

@@ -52,8 +52,8 @@ class BackupSource(ABC):
 
     kind: ClassVar[str]
     is_per_node: ClassVar[bool] = False
-    _is_private: ClassVar[bool] = False  # whether no other route of the node serves its data
-    _is_unused = False  # whether it has turned out to have nothing to back up
+    is_private: ClassVar[bool] = False  # whether no other route of the node serves its data
+    is_unused = False  # whether it has turned out to have nothing to back up
 
     async def list_names(self) -> Sequence[str]:
         """Return the names of the items that the nodes share. By default, there is one with the name of the kind."""
@@ -99,23 +99,23 @@ class BackupSource(ABC):
         """Return about how many bytes a full backup has, so that it does not fill the disk; 0 if that is unknown."""
         return 0
 
-    async def _replace_rows(self, name: str, files: Sequence[Path], table: str) -> Sequence[str]:
+    async def replace_rows(self, name: str, files: Sequence[Path], table: str) -> Sequence[str]:
         """Give a written table, or all for ``*``, the rows in the backup of a log, and return notes."""
         raise UserError(f"{self.kind}/{name} is not the log of written tables, so it replaces nothing.")
 
-    async def _check_majority(self) -> None:
+    async def check_majority(self) -> None:
         """Raise `ServiceUnavailableError` if the names may be incomplete, because the cluster cannot decide."""
         return
 
-    def _is_deleted(self, name: str) -> bool:
+    def is_deleted(self, name: str) -> bool:
         """Return whether an item is known to be gone, so that its failed backup is not tried again."""
         return False
 
-    async def _list_deleted_ids(self) -> set[str]:
+    async def list_deleted_ids(self) -> set[str]:
         """Return the ids of the databases or tables that users have deleted, as this node knows them."""
         return set()
 
-    async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
+    async def expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
         """Prepare a restored item for the nodes that have yet to join a new cluster, and return the valid notes."""
         return notes
 

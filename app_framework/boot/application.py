@@ -81,13 +81,13 @@ class Application:
         exclude: Iterable[str] = (),
         directory: Path | None = None,
     ) -> None:
-        self._home = home = Home.of(sys._getframe(2).f_globals)  # behind the decorator
+        self.home = home = Home.of(sys._getframe(2).f_globals)  # behind the decorator
         self.name = name
         self.sources = (*sources, *read_scans(scan, scan_exclude, home.package))
         self.exclude = tuple(exclude)
         self.directory = directory or (home.file.parent if home.file else None)
-        self._units = UnitRegistry[ApplicationContext]()
-        self._command_line: RunOptions | None = None  # the options of `af exec`, while it runs
+        self.units = UnitRegistry[ApplicationContext]()
+        self.command_line: RunOptions | None = None  # the options of `af exec`, while it runs
 
     def context(
         self,
@@ -127,8 +127,8 @@ class Application:
                 overrides=overrides or {},
                 exclude=self.exclude,
                 manage_logging=manage_logging,
-                _home=self._home,
-                _units=self._units,
+                home=self.home,
+                units=self.units,
             )
         )
 
@@ -140,7 +140,7 @@ class Application:
         """
         from app_framework.boot.units.blocking import OpenApplication
 
-        if (given := self._command_line) is not None:
+        if (given := self.command_line) is not None:
             arguments = (*given.arguments, *arguments)
             options = {"config": given.config, "profiles": given.profiles, "manage_logging": True, **options}
         return OpenApplication(core_of(self.context(arguments, **options)).options)
@@ -155,13 +155,14 @@ class Application:
         The result is a blocking function without the `Autowired` parameters. It uses the application that runs in
         this process, or opens one.
         """
-        return self._caller.wrap(function)
+        return self.caller.wrap(function)
 
     @cached_property
-    def _caller(self) -> UnitCaller:
+    def caller(self) -> UnitCaller:
+        """Runs the functions of jobs and commands, each as a unit of work."""
         from app_framework.boot.units.caller import UnitCaller  # a node without such functions does not load it
 
-        return UnitCaller(self._units, self.open)
+        return UnitCaller(self.units, self.open)
 
     @cached_property
     def cli(self) -> click.Group:
@@ -213,14 +214,14 @@ class Application:
                 arguments=tuple(argument for argument in given if argument != "--debug"),
                 exclude=self.exclude,
                 process_end=process_end,
-                _home=self._home,
-                _units=self._units,
+                home=self.home,
+                units=self.units,
             )
         )
         signals = StopSignals(context)
         code: int | None = None
         with signals.ending_at_once():
-            runner = create_runner(context._watches_sockets, uses_uvloop=context._uses_uvloop())
+            runner = create_runner(context.watches_sockets, uses_uvloop=context.uses_uvloop())
             try:
                 process_end.run(runner, _serve(context, ready_file, signals, before_start))
                 code = context.exit_code
@@ -231,7 +232,7 @@ class Application:
                 code = 1
             finally:
                 if process_end.is_given_up:
-                    context._release_process()
+                    context.release_process()
                 process_end.close(runner, code)
         return code
 
@@ -278,7 +279,7 @@ async def _serve(
         async with context:
             for line in _summarize_startup(context).splitlines():
                 _logger.info(line)
-            if await context._wait_until_warm():
+            if await context.wait_until_warm():
                 with _announced(context, ready_file):
                     await context.stop_requested()
             _logger.info("%s is stopping", context.application_name)

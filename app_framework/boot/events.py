@@ -55,11 +55,11 @@ class Events:
     """Calls the listeners of an event's type, one after the other, in the order in which they were added."""
 
     def __init__(self) -> None:
-        self._listeners: list[tuple[type, Callable[[Any], object]]] = []
+        self.listeners: list[tuple[type, Callable[[Any], object]]] = []
 
     def listen(self, kind: type[E], listener: Callable[[E], Awaitable[None] | None]) -> None:
         """Call `listener` with every event of a type or its subtypes."""
-        self._listeners.append((kind, listener))
+        self.listeners.append((kind, listener))
 
     def listen_with(
         self, component: object, find: Callable[[str, ListenerMarker], Callable[[Any], Any]] | None = None
@@ -76,7 +76,7 @@ class Events:
 
     async def publish(self, event: object) -> None:
         """Call the listeners of an event and wait for each. An exception of a listener is raised to the publisher."""
-        for kind, listener in list(self._listeners):
+        for kind, listener in list(self.listeners):
             if isinstance(event, kind):
                 result = listener(event)
                 if inspect.isawaitable(result):
@@ -86,4 +86,4 @@ class Events:
         __getattr__ = refuse_attribute
 
     def __repr__(self) -> str:
-        return f"<Events {len(self._listeners)} listeners>"
+        return f"<Events {len(self.listeners)} listeners>"

@@ -44,7 +44,7 @@ class Lifecycle(ABC):
     """
 
     phase: int = 0
-    _connects_node = False  # True if other nodes cannot reach this one before it has started
+    connects_node = False  # True if other nodes cannot reach this one before it has started
 
     @abstractmethod
     async def start(self) -> None:

@@ -55,5 +55,5 @@ class RunOptions:
     manage_logging: bool = True
     process_end: ProcessEnd | None = None
     data_dir: Path | None = None
-    _units: UnitRegistry[Any] = field(default_factory=UnitRegistry, compare=False)
-    _home: Home | None = None  # the module of the `Application`, if the run is that of one
+    units: UnitRegistry[Any] = field(default_factory=UnitRegistry, compare=False)
+    home: Home | None = None  # the module of the `Application`, if the run is that of one

@@ -177,7 +177,7 @@ def find_source_class(kind: str) -> type[BackupSource] | None:
 def check(repository: BackupRepository, backup: Backup, source: type[BackupSource] | None) -> list[str]:
     """Read a backup and those on which it builds, let its source check copies of them, and return what is wrong."""
     with tempfile.TemporaryDirectory() as folder:
-        files = repository._copy_files(repository.chain(backup), Path(folder))
+        files = repository.copy_files(repository.chain(backup), Path(folder))
         try:
             with blame_backup(f"{backup.kind}/{backup.name}"):
                 return list(asyncio.run(source.check(backup.name, files, backup.facts))) if source else []

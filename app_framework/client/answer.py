@@ -109,7 +109,7 @@ class Rows(JsonAnswer, Sequence[Row]):
         missing: for a partial answer, each node that this concerns, with its `members` and the `reason`.
     """
 
-    _accepts_marks = True  # False if the query could have asked for a partial answer, and has not
+    accepts_marks = True  # False if the query could have asked for a partial answer, and has not
     _cells: ArrowCells | None = None  # of a large answer
 
     def __init__(self, document: Mapping[str, Any]) -> None:
@@ -142,7 +142,7 @@ class Rows(JsonAnswer, Sequence[Row]):
         return cls(json.loads(text, parse_float=Decimal))
 
     @classmethod
-    def _of_response(cls, body: bytes) -> Self:
+    def of_response(cls, body: bytes) -> Self:
         """Parse a response for which the node has chosen between JSON and Arrow."""
         if not body.startswith(_ARROW_START):
             return cls.of_json(body)
@@ -159,7 +159,7 @@ class Rows(JsonAnswer, Sequence[Row]):
         return made
 
     @classmethod
-    def _of_values(cls, document: Mapping[str, Any], rows: Iterable[Iterable[Any]]) -> Self:
+    def of_values(cls, document: Mapping[str, Any], rows: Iterable[Iterable[Any]]) -> Self:
         """Return an answer with rows whose values need no conversion."""
         made = cls({**document, "rows": ()})
         made.rows = tuple(map(_row_maker(tuple([column.name for column in made.columns])), rows))
@@ -184,7 +184,7 @@ class Rows(JsonAnswer, Sequence[Row]):
         """
         has_conflicts = any(gap.get("conflicts") and gap["source"].startswith(DOCUMENTS) for gap in self.missing)
         is_warning = self.missing and not has_faults(self.missing) and not has_conflicts
-        if self.note and not (self._accepts_marks or is_warning):
+        if self.note and not (self.accepts_marks or is_warning):
             detail = f'{self.note} To use such an answer, query with unavailable="partial".'
             problem = {"code": "SERVICE_UNAVAILABLE", "detail": detail, "missing": [*self.missing]}
             raise UnavailableProblemError("", 503, problem)
@@ -245,7 +245,7 @@ class Rows(JsonAnswer, Sequence[Row]):
             width: the characters of a line. Long texts are shortened, and further columns follow below.
             exact: whether floats without a format have all their digits, and not about six.
         """
-        return text_table(*self._shown(rows_max, exact=exact), width=width)
+        return text_table(*self.shown(rows_max, exact=exact), width=width)
 
     def _take_rows(self, count: int | None) -> tuple[Row, ...]:
         """Return the first rows, or all, without converting the others."""
@@ -283,13 +283,13 @@ class Rows(JsonAnswer, Sequence[Row]):
         return {"cube": self.cube, "versions": json.dumps(self.versions), **warnings}
 
     def _add_note(self, table: str) -> str:
-        return "\n".join([table, *self._list_remarks()])
+        return "\n".join([table, *self.list_remarks()])
 
-    def _list_remarks(self) -> list[str]:
+    def list_remarks(self) -> list[str]:
         """Return the sentences below a table."""
         return [self.note] if self.note else []
 
-    def _shown(self, rows_max: int | None, *, exact: bool) -> tuple[list[str], list[list[str]], set[int], int]:
+    def shown(self, rows_max: int | None, *, exact: bool) -> tuple[list[str], list[list[str]], set[int], int]:
         """Return the headings, the cells, the indexes of number columns, and the number of omitted rows."""
         heads = [column.name for column in self.columns]
         right = {place for place, column in enumerate(self.columns) if column.role != "level" and column.is_number}
@@ -331,7 +331,7 @@ class Rows(JsonAnswer, Sequence[Row]):
 
     def __getstate__(self) -> dict[str, Any]:
         """Give copies Python values, because their process may lack pyarrow, and no connection to the node."""
-        state = {name: value for name, value in vars(self).items() if name not in ("_cells", "_source")}
+        state = {name: value for name, value in vars(self).items() if name not in ("_cells", "source")}
         return {**state, "rows": self.rows}
 
     def __iter__(self) -> Iterator[Row]:
@@ -342,8 +342,8 @@ class Rows(JsonAnswer, Sequence[Row]):
 
     def _repr_html_(self) -> str:
         """Return the first rows as HTML for a notebook. All values are escaped."""
-        remarks = "".join(f"<p>{escape(remark)}</p>" for remark in self._list_remarks())
-        return html_table(*self._shown(SHOWN_MAX, exact=False)) + remarks
+        remarks = "".join(f"<p>{escape(remark)}</p>" for remark in self.list_remarks())
+        return html_table(*self.shown(SHOWN_MAX, exact=False)) + remarks
 
 
 class Answer(Rows):
@@ -357,7 +357,7 @@ class Answer(Rows):
         elapsed_ms: the time that the node needed.
     """
 
-    _source: AnswerSource | None = None
+    source: AnswerSource | None = None
 
     def __init__(self, document: Mapping[str, Any]) -> None:
         super().__init__(document)
@@ -438,7 +438,7 @@ class Answer(Rows):
         by = None if columns is None else names(columns)
         if not {*(by or ())} <= {*self._levels}:
             raise ValueError(f"the columns are levels of the answer: {', '.join(self._levels) or 'it has none'}")
-        model = self._source.describe_for_chart(self) if self._source else ChartModel({}, self.__getitem__)
+        model = self.source.describe_for_chart(self) if self.source else ChartModel({}, self.__getitem__)
         return plot_answer(self, model, kind, by)
 
     @property
@@ -447,8 +447,9 @@ class Answer(Rows):
         unmarked = {} if count_left_out(self.missing) else self.left_out  # from nodes before release 0.6
         return " ".join(filter(None, [super().note, left_out_text(unmarked)]))
 
-    def _list_remarks(self) -> list[str]:
-        return [*super()._list_remarks(), *self.hints]
+    def list_remarks(self) -> list[str]:
+        """Return the sentences that are shown below the rows."""
+        return [*super().list_remarks(), *self.hints]
 
     def _warn(self) -> None:
         super()._warn()
@@ -474,9 +475,9 @@ class Answer(Rows):
         for bits in sorted(crossed - known):
             grouped = [at for at in range(len(self._levels)) if not bits >> at & 1]
             try:
-                if self._source is None:
+                if self.source is None:
                     raise UserError("this answer is a copy, or does not come from `query`")
-                totals = self._source.query_totals(self, grouped)
+                totals = self.source.query_totals(self, grouped)
             except (ServiceUnavailableError, UserError) as error:
                 warn(f"some totals of the pivot table are missing: {error}")
                 break
@@ -520,7 +521,7 @@ class CellRows(Rows):
 
     def __repr__(self) -> str:
         hidden = self.cell_count - min(len(self), SHOWN_MAX)
-        heads, cells, right, _ = self._shown(SHOWN_MAX, exact=False)
+        heads, cells, right, _ = self.shown(SHOWN_MAX, exact=False)
         return self._add_note(text_table(heads, cells, right, hidden, width=terminal_width()))
 
 

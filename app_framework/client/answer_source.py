@@ -32,7 +32,7 @@ class AnswerSource:
     @property
     def _blocking(self) -> AsyncCube:
         """The cube for `complete`, because pivot tables and charts are not awaited."""
-        return type(self.cube)(self.cube._access.with_mode(is_blocking=True), self.cube.name)
+        return type(self.cube)(self.cube.access.with_mode(is_blocking=True), self.cube.name)
 
     def query_totals(self, answer: Answer, kept: Sequence[int]) -> Answer:
         """Return the totals of an answer by the levels at some positions, for the same version of the data.
@@ -44,7 +44,7 @@ class AnswerSource:
         query = {key: value for key, value in self.query.items() if key not in (*OF_DETAILS, "fresh")}
         query["levels"] = [self.query["levels"][at] for at in kept]
         query |= {} if has_faults(answer.missing) else {"version": dict(answer.versions)}
-        totals = complete(self._blocking._access.query(self.cube.name, query))
+        totals = complete(self._blocking.access.query(self.cube.name, query))
         if (totals.versions, totals.missing) != (answer.versions, answer.missing):
             raise ServiceUnavailableError("the data has changed since the query")
         return totals

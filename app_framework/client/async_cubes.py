@@ -154,12 +154,12 @@ class AsyncCube:
     """One cube for coroutines, whether its rows are on one node or on many."""
 
     def __init__(self, access: CubeAccess, name: str) -> None:
-        self._access = access
+        self.access = access
         self.name = name
 
     async def discovery(self) -> dict[str, Any]:
         """Return the dimensions, hierarchies, levels and measures of the cube."""
-        return await self._access.describe(self.name)
+        return await self.access.describe(self.name)
 
     async def measures(self) -> MeasureNames:
         """Return the names of the measures."""
@@ -187,13 +187,13 @@ class AsyncCube:
             ProblemError: if the query has errors. The attribute ``errors`` lists all of them.
             UnavailableProblemError: if a required node does not respond.
         """
-        await self._check_measures(query)
-        return self._attach(await self._access.query(self.name, query), query)
+        await self.check_measures(query)
+        return self._attach(await self.access.query(self.name, query), query)
 
     @with_parameters_of(write_query)
     def follow(self, query: Document) -> AsyncFollowing:
         """Run a continuous query: iterate over its answers, one at once and one after each commit that changes it."""
-        return AsyncFollowing(self._access, self.name, query)
+        return AsyncFollowing(self.access, self.name, query)
 
     @with_parameters_of(write_query)
     async def query_arrow(self, query: Document) -> pyarrow.Table:
@@ -202,7 +202,7 @@ class AsyncCube:
         Raises:
             MissingLibraryError: if pyarrow is not installed.
         """
-        await self._check_measures(query)
+        await self.check_measures(query)
         return await self._ask_arrow("query", query)
 
     @with_parameters_of(write_query)
@@ -211,13 +211,13 @@ class AsyncCube:
 
         ``Path("flights.xlsx").write_bytes(cube.query_xlsx("flights", "origin"))``
         """
-        await self._check_measures(query)
+        await self.check_measures(query)
         return await self.ask("query", query, XLSX)
 
     @with_parameters_of(write_query)
     async def explain(self, query: Document) -> dict[str, Any]:
         """Return how a query is executed: ``plan``, ``sql``, ``parameters``, ``nodes``, ``elapsed_ms``."""
-        await self._check_measures(query)
+        await self.check_measures(query)
         found: dict[str, Any] = json.loads(await self.ask("explain", query))
         return found
 
@@ -235,7 +235,7 @@ class AsyncCube:
             offset: the number of rows to skip. With it, also with 0, the order is the same in each request.
             **more: ``branch``, ``version``, ``timeout``, ``unavailable``.
         """
-        return await self._access.drillthrough(self.name, cell)
+        return await self.access.drillthrough(self.name, cell)
 
     @with_parameters_of(_write_cell)
     async def drillthrough_arrow(self, cell: Document) -> pyarrow.Table:
@@ -278,7 +278,7 @@ class AsyncCube:
         wanted = {"level": level, "prefix": prefix, "limit": limit, "branch": branch, "version": version}
         if unavailable != "fail":
             wanted["unavailable"] = unavailable
-        found = await self._access.list_members(self.name, _write_fields(**wanted, min_version=min_version or None))
+        found = await self.access.list_members(self.name, _write_fields(**wanted, min_version=min_version or None))
         if found.get("partial"):
             warn(missing_text(found["missing"]))
         return list(found["members"])
@@ -316,13 +316,13 @@ class AsyncCube:
 
     async def _write(self, write: CubeWrite) -> CubeCommit:
         if write.key and not (
-            (cube := await self._access.describe(self.name)).get("idempotent") or write.counts_once(cube)
+            (cube := await self.access.describe(self.name)).get("idempotent") or write.counts_once(cube)
         ):
             raise UserError(
                 f"Cube {self.name!r} takes no `idempotency_key` for {write.table!r}, because it is a query cube or its"
                 " node runs an earlier release. The write would count each time."
             )
-        return await self._access.write(self.name, write)
+        return await self.access.write(self.name, write)
 
     async def create_branch(self, name: str, *, follow: bool = False) -> None:
         """Create a branch for a what-if scenario, on all nodes of the cube. The level ``@branch`` compares branches.
@@ -335,11 +335,11 @@ class AsyncCube:
             ProblemError: with the code ``ALREADY_EXISTS`` if a node has the branch.
             UnavailableProblemError: if a node does not respond. After ``PARTLY_WRITTEN``, delete the branch.
         """
-        await self._access.change_branch(self.name, BranchChange("create", name, follow))
+        await self.access.change_branch(self.name, BranchChange("create", name, follow))
 
     async def delete_branch(self, name: str) -> None:
         """Delete a branch with its changes, on all nodes of the cube."""
-        await self._access.change_branch(self.name, BranchChange("delete", name))
+        await self.access.change_branch(self.name, BranchChange("delete", name))
 
     async def ask(self, door: str, question: Mapping[str, Any], accept: str | None = None) -> bytes:
         """Return the undecoded response of one of the cube's endpoints to a query.
@@ -353,7 +353,7 @@ class AsyncCube:
 
     async def _ask(self, endpoint: str, query: Mapping[str, Any], accept: str | None) -> tuple[bytes, str]:
         """Return an undecoded result, and why it is partial if its format cannot say so."""
-        return await self._access.export(self.name, endpoint, query, accept)
+        return await self.access.export(self.name, endpoint, query, accept)
 
     async def _ask_arrow(self, endpoint: str, query: Document) -> pyarrow.Table:
         """Return a result as Arrow. Few people read its metadata, so hints and unrequested gaps cause warnings."""
@@ -366,13 +366,14 @@ class AsyncCube:
 
     def _attach(self, answer: Answer, query: Document) -> Answer:
         """Let an answer know its cube and its query."""
-        answer._source = AnswerSource(self, query)
-        answer._accepts_marks = query.get("unavailable") == "partial"
+        answer.source = AnswerSource(self, query)
+        answer.accepts_marks = query.get("unavailable") == "partial"
         return answer
 
-    async def _check_measures(self, query: Document) -> None:
+    async def check_measures(self, query: Document) -> None:
+        """Refuse a query without measures, and name those of the cube."""
         if not query["measures"]:
             raise ValueError(f"name at least one measure of cube {self.name!r}: {', '.join(await self.measures())}")
 
     def __repr__(self) -> str:
-        return f"<AsyncCube {self.name!r} of {self._access.place}>"
+        return f"<AsyncCube {self.name!r} of {self.access.place}>"

@@ -84,7 +84,7 @@ class _Chart:
     def __init__(self, answer: Answer, model: ChartModel, kind: ChartKind | None, by: Sequence[str] | None) -> None:
         self._answer = answer
         self._model = model
-        self._notes = [*model.notes, *answer._list_remarks()]
+        self._notes = [*model.notes, *answer.list_remarks()]
         self._parts: tuple[str, ...] = ()  # the parts of a date that the levels along the axis are
         self._levels = [column for column in answer.columns if column.role == "level"]
         free = [level for level in self._levels if level.name not in (by or ())]

@@ -152,7 +152,7 @@ class Client:
         self._pid = 0
         self.cluster = Cluster(self)
         self.cubes = Cubes(HttpCubeAccess(self))
-        self._cube_access = self.cubes._access
+        self._cube_access = self.cubes.access
         self.tables = Tables(HttpTableAccess(self))
         self.tasks = Tasks(self)
 
@@ -200,7 +200,7 @@ class Client:
         query = {"sql": statement, "parameters": list(parameters), "lenient": lenient}
         query |= {} if time_zone is None else {"time-zone": time_zone}
         query |= {"partial": True} if partial else {}
-        return Rows._of_response(self.post("/sql", query, replaces=True, accept=choose_media_type()))
+        return Rows.of_response(self.post("/sql", query, replaces=True, accept=choose_media_type()))
 
     def get_federated_nodes(self) -> list[dict[str, Any]]:
         """Return the membership documents: ``_id``, ``url``, ``role``, ``status``, ``tag``, ``type``, ``epoch``."""
@@ -373,7 +373,7 @@ class Client:
         cluster = f" of cluster {known.name!r}" if known is not None and known.name else ""
         return f"Node {first}{cluster}" + (f", with {', '.join(others)}" if others else "")
 
-    def _query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
+    def query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
         """Return the response to a query, and which data it lacks if its format cannot say so."""
         headers = {"Accept": accept} if accept is not None else {}
         # A query changes nothing, so another node may get it again.
@@ -400,12 +400,12 @@ class Client:
         only = self.given_url if here else ""
         request = Request(method, path, body, {**kind, **(headers or {})}, replaces, first=first, only=only)
         limit_s = self.timeout_s if timeout_s is None else timeout_s
-        response = self._send_in_thread(request, limit_s)
+        response = self.send_in_thread(request, limit_s)
         if not response.is_success:
             raise error_of(response)
         return response
 
-    def _send_in_thread(self, request: Request, timeout_s: float) -> httpx.Response:
+    def send_in_thread(self, request: Request, timeout_s: float) -> httpx.Response:
         """Send a request in this thread, and continue with other nodes in the event loop only if there is no response.
 
         A small query takes almost twice as long through the event loop.

@@ -127,7 +127,7 @@ class AsyncFollowing:
         if coming.cancelled():
             return None
         if isinstance(news := coming.result(), Answer):
-            news._accepts_marks = self._accepts_marks
+            news.accepts_marks = self._accepts_marks
             self.answer, self.versions = news, news.versions
         return news
 
@@ -172,7 +172,7 @@ class Following:
     """
 
     def __init__(self, client: CubeClient | CubeAccess, path: str, question: Mapping[str, Any]) -> None:
-        access = client if isinstance(client, CubeAccess) else client._cube_access
+        access = client if isinstance(client, CubeAccess) else client.cube_access
         self._twin = complete(AsyncFollowing(access, unquote(path.rpartition("/")[2]), question).__aenter__())
 
     @property

@@ -67,8 +67,8 @@ class Sender(Protocol):
     # These two have an underscore because every public member of `Client` is promised to users.
 
     @property
-    def _failover(self) -> FailoverClient:
+    def failover(self) -> FailoverClient:
         """The connections of the event loop."""
 
-    def _query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
+    def query(self, path: str, query: object, accept: str | None, timeout_s: float) -> tuple[bytes, str]:
         """Return the result of a query, and which data it lacks if its format cannot say so."""

@@ -42,7 +42,7 @@ class ClusterHealth(HealthIndicator):
             details["links"] = links
         if clocks := view._clocks.describe():
             details["clocks"] = clocks
-        if self._backend is not None and (errors := self._backend._list_server_errors()):
+        if self._backend is not None and (errors := self._backend.list_server_errors()):
             details["serverErrors"] = errors
         reason = self._node.ready_reason()
         if reason is None:

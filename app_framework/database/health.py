@@ -66,7 +66,7 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     local = [name for name in database.tables if not (name in sources and sources[name].engine)]
     core = core_of(database)
     usage = DatabaseUsage(database, local)
-    metrics._before_reading("database.", partial(asyncio.to_thread, usage.measure))
+    metrics.before_reading("database.", partial(asyncio.to_thread, usage.measure))
     core.time_commits(metrics.timer("database.commit", "Duration of transactions, without waiting.").record)
     for name, about in (
         ("memory.used", "Memory of the engine, including cached parts of the file."),

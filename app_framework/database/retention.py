@@ -219,7 +219,7 @@ class LoggedRetention(RowRetention):
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         family = self._database.tables[self._table].columns[self._filtered].type.family
         bound = {"date": f"{first}", "timestamp": f"{first}T00:00:00", "zoned": f"{first}T00:00:00Z"}[family]
-        condition = Condition(self._write_before(first), _where={self._filtered: {"below": bound}})
+        condition = Condition(self._write_before(first), where={self._filtered: {"below": bound}})
         commit = await self._database.submit_commit([Delete(self._table, condition)], receipt=receipt).wait()
         if count := commit.rows[0]:
             _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)

@@ -166,7 +166,7 @@ class ValueRetention(BaseRetention):
         condition = Condition(
             f"{quote(self._column)} < CAST(? AS {kind.sql})",
             [from_first],
-            _where={self._column: {"below": first if isinstance(first, int) else from_first}},
+            where={self._column: {"below": first if isinstance(first, int) else from_first}},
         )
         commit = await self._database.submit_commit([Delete(self._table, condition)]).wait()
         if count := commit.rows[0]:

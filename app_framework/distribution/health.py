@@ -48,9 +48,9 @@ class DistributionHealth(HealthIndicator):
             "dataCubes": {name: _describe_data_cube(cube) for name, cube in distribution.data_cubes.items()},
             "queryCubes": {name: _summarize_query_cube(cube, warnings[name]) for name, cube in cubes.items()},
         }
-        if distribution._has_only_parts:
+        if distribution.has_only_parts:
             details = {"cubes": details["queryCubes"]}
-        placement = distribution._placement
+        placement = distribution.placement
         details |= placement.describe()
         errors = [f"{name}: {reason}" for name, reason in sorted(distribution.errors.items())]
         if distribution.errors.keys() - distribution.waiting:

@@ -27,7 +27,7 @@ def check_query_cube(
     """Return the lookups of tables that the node lacks, and all that keeps its `own` cubes from being one."""
     problems = [*_check_lookups(declared, [*database.tables] if database else [])]
     if database is not None:
-        placed = [name for name in sorted(cube._looked_up & database.tables.keys()) if database.tables[name].parts]
+        placed = [name for name in sorted(cube.looked_up & database.tables.keys()) if database.tables[name].parts]
         problems += [refuse_table(name, f"query cube {cube.name!r} looks it up") for name in placed]
     if problems or not own:
         return problems
@@ -37,7 +37,7 @@ def check_query_cube(
         if isinstance(joined, Refusal):
             return [ModelProblem(part.path, joined.code, str(joined), of_key=declared._whole is not None)]
         topology = joined
-    with closing(cube._federated_model(topology)) as federated:
+    with closing(cube.federated_model(topology)) as federated:
         return [*federated.problems]
 
 

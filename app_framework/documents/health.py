@@ -24,7 +24,7 @@ def health_of(databases: DocumentDatabases, others: Sequence[WaitingStorage] = (
         others: its other storage, such as keyed tables.
     """
     losses = [f"database {name!r} is lost: {loss}" for name, loss in sorted(databases.local.lost.items())]
-    if losses := losses + [loss for storage in others if (loss := storage._describe_loss())]:
+    if losses := losses + [loss for storage in others if (loss := storage.describe_loss())]:
         return Health.down("; ".join(losses), databases=len(databases))
     if broken := {name: database.storage_error for name, database in databases.items() if database.storage_error}:
         failures = "; ".join(f"{name}: {failure}" for name, failure in sorted(broken.items()))

@@ -17,6 +17,7 @@ import pyarrow as pa
 from clickhouse_connect.driver.exceptions import ClickHouseError, OperationalError
 from clickhouse_connect.driver.httputil import check_env_proxy, get_pool_manager
 from sqlglot import exp
+from typing_extensions import override
 
 from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework._internal.text.time_zones import is_offset
@@ -90,7 +91,7 @@ class ClickHouse(CellEngine):
     """A ClickHouse server."""
 
     translator = TRANSLATOR
-    _sent_types = frozenset(_SENT)
+    sent_types = frozenset(_SENT)
 
     def __init__(self, settings: EngineSettings) -> None:
         super().__init__(settings)
@@ -127,19 +128,21 @@ class ClickHouse(CellEngine):
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
-        columns = {name: duckdb_type(kind) for name, kind in self._read_types(table).items()}
+        columns = {name: duckdb_type(kind) for name, kind in self.read_types(table).items()}
         for view in self._find_definitions(table):  # the settings of a view outweigh those of a query
             if mode := re.search(r"\b(\w*overflow_mode\w*) = '(?:break|any)'", view.select):
                 text = f"view {view.name!r} has {mode[0]}, with which it may return only some rows. Remove the setting"
                 raise EngineUnavailableError(f"engine {self.settings.name!r}: {text}")
         return columns
 
-    def _read_types(self, table: str) -> Mapping[str, str]:
+    @override
+    def read_types(self, table: str) -> Mapping[str, str]:
         with self._errors() as client:
             described = client.query(f"DESCRIBE TABLE {_quote_table(table)}", settings=self._fixed)
             return {str(row[0]): str(row[1]) for row in described.result_rows}
 
-    def _open_table(self, name: str, across_partitions: bool | None) -> EngineTable:
+    def open_table(self, name: str, across_partitions: bool | None) -> EngineTable:
+        """Return a table, with the choice whether its rows merge across partitions."""
         table = self.table(name)
         if across_partitions is None:
             across_partitions = merges_across_partitions(name, self._find_definitions(name))
@@ -156,7 +159,8 @@ class ClickHouse(CellEngine):
 
             return [*find_definitions(parse_table_name(table, "clickhouse"), ask)]
 
-    def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
+    @override
+    def write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         lists = []
         columns = []
         for number, (name, column) in enumerate(table.items()):

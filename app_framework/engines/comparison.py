@@ -150,7 +150,7 @@ def compare(engine: CellEngine) -> Iterator[Compared]:
             with cursor.in_time_zone(suite.time_zone):
                 expected = _columns(cursor.rows(_divide_like_cubes(suite.write_query(suite.expressions))))
             yield from _compare_expressions(engine, suite, dict(zip(suite.expressions, expected, strict=True)))
-        for value in engine._native_values:
+        for value in engine.native_values:
             yield from (_compare_native(engine, cursor, value, form) for form in value.expressions)
 
 

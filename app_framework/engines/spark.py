@@ -14,6 +14,7 @@ from urllib.parse import quote
 from uuid import uuid4
 
 from sqlglot import exp
+from typing_extensions import override
 
 from app_framework.database.engine.result_size import check_size, find_transfer_limit
 from app_framework.database.errors import EngineError, QueryTimeoutError
@@ -242,7 +243,7 @@ class Spark(CellEngine):
     """A cluster of Spark that has a Connect server."""
 
     translator = Translator("spark", RULES, _kind, FUNCTIONS)
-    _sent_types = frozenset(_SENT)
+    sent_types = frozenset(_SENT)
 
     def __init__(self, settings: EngineSettings) -> None:
         super().__init__(settings)
@@ -258,12 +259,14 @@ class Spark(CellEngine):
 
     def columns(self, table: str) -> Mapping[str, str]:
         """Return the columns of a table with DuckDB's types."""
-        return {name: duckdb_type(kind) for name, kind in self._read_types(table).items()}
+        return {name: duckdb_type(kind) for name, kind in self.read_types(table).items()}
 
-    def _read_types(self, table: str) -> Mapping[str, str]:
+    @override
+    def read_types(self, table: str) -> Mapping[str, str]:
         return dict(self._ask(lambda session: session.table(parse_table_name(table, "spark").sql("spark")).dtypes))
 
-    def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
+    @override
+    def write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         rows = bind(json.dumps([*zip(*(column.texts for column in table.values()), strict=True)]))
         columns = []
         for number, (name, column) in enumerate(table.items()):

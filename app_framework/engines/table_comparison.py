@@ -54,7 +54,7 @@ def compare_table(
     Raises:
         EngineUnavailableError: the engine does not respond, or does not have the table.
     """
-    table = engine._apply_types(engine._open_table(name, across_partitions), declared or {})
+    table = engine.apply_types(engine.open_table(name, across_partitions), declared or {})
     result = ComparedTable()
     with closing(Engine(MEMORY, threads=1)) as duckdb, closing(duckdb.cursor()) as cursor:
         cursor.execute(f"SET TimeZone = {literal(TIME_ZONE)}")

@@ -96,8 +96,8 @@ class EngineTables(TableQueries, OutsideTables):
 
     def _open_table(self, table: str) -> EngineTable:
         engine, name = self._sources[table]
-        opened = self.engines[engine]._open_table(name, self._across_partitions.get(table))
-        return self.engines[engine]._apply_types(opened, self._declared.get(table, {}))
+        opened = self.engines[engine].open_table(name, self._across_partitions.get(table))
+        return self.engines[engine].apply_types(opened, self._declared.get(table, {}))
 
     def _read_columns(self, tables: Sequence[Table]) -> Mapping[str, Mapping[str, str]]:
         problems: list[ModelProblem] = []
@@ -113,7 +113,7 @@ class EngineTables(TableQueries, OutsideTables):
             self._declared[table.name] = table.columns
             try:
                 columns = self._open_table(table.name).columns
-                types = self.engines[engine]._read_types(name)
+                types = self.engines[engine].read_types(name)
             except EngineAwayError as error:
                 _log.warning("the columns of table %r are those of the last start: %s", table.name, error)
             except EngineUnavailableError as error:
@@ -144,7 +144,7 @@ class EngineTables(TableQueries, OutsideTables):
         _refuse_parts(model, engine)
         referenced = [join for join in model.joins.joins.values() if join.path and not join.is_bridge]
         keys = {join.table.name: join.table.key for join in referenced if join.table != model.joins.base}
-        tables += [lookup.table for lookup in _list_lookups(model) if lookup._engine == engine]
+        tables += [lookup.table for lookup in _list_lookups(model) if lookup.engine == engine]
         catalog = Catalog(self.engines[engine], [schemas[name] for name in dict.fromkeys(tables)], self._open_table)
         rows = EngineRows(self.engines[engine], catalog, keys, model)
         if problems := [*_find_problems(model, rows)]:
@@ -189,7 +189,7 @@ def _list_lookups(model: CubeModel) -> Iterator[Lookup]:
 
 def _refuse_parts(model: CubeModel, engine: str) -> None:
     definition = model.definition
-    if definition is not None and (part_of := definition._part_of) is not None:
+    if definition is not None and (part_of := definition.part_of) is not None:
         text = (
             f"cube {part_of.whole!r} has `parts`, and table {definition.base!r} is in engine {engine!r}. Parts are"
             " merged from partial results, and an engine returns only finished cells. Copy the tables, or make a cube"

@@ -147,8 +147,8 @@ class FeedsAutoConfiguration:
         periods = {name: feed.keep for name, feed in properties.feeds.items()}
         for feed in feeds.feeds:
             if isinstance(feed, DirectoryFeed) and (period := periods.get(feed.name)):
-                retention = FileRetention(feed.name, feed._folder, period, database, confirmed)
-                feed._move_to_done = retention.move_to_done
+                retention = FileRetention(feed.name, feed.folder, period, database, confirmed)
+                feed.move_to_done = retention.move_to_done
                 retentions.append(retention)
         return FeedRetentions(retentions, loaded)
 
@@ -234,8 +234,8 @@ def _warn_of_missing_columns(feed: SubjectFeed, types: Sequence[str]) -> None:
     from app_framework.messaging.typed.message_type import list_fields
 
     for subject in types:
-        feed._note_left_out(list_fields(subject, are_optional=True) - feed._schema.columns.keys())
-        if required := sorted(list_fields(subject, are_optional=False) - feed._schema.columns.keys()):
+        feed.note_left_out(list_fields(subject, are_optional=True) - feed.schema.columns.keys())
+        if required := sorted(list_fields(subject, are_optional=False) - feed.schema.columns.keys()):
             _logger.warning(
                 "feed %s will refuse %s, because table %r has no column %s. Add it, or give the field a default",
                 *(feed.name, subject, feed.table, ", ".join(map(repr, required))),

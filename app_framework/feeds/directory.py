@@ -71,8 +71,8 @@ class DirectoryFeed:
         self.table = table.name
         self.state = FeedState()
         self._schema = table
-        self._folder = folder
-        self._move_to_done = folder.done
+        self.folder = folder
+        self.move_to_done = folder.done
         self._database = database
         self._rules = rules or DirectoryRules()
         self._done: dict[str, tuple[int, int]] = {}
@@ -122,9 +122,9 @@ class DirectoryFeed:
 
     async def _scan(self) -> None:
         """Commit the new files in order. A file that cannot be committed now delays those after it."""
-        finished = await asyncio.to_thread(self._folder.scan)
+        finished = await asyncio.to_thread(self.folder.scan)
         self._report_skipped()
-        self._forget_but(self._folder.names)
+        self._forget_but(self.folder.names)
         self._note_waiting({scanned.name for scanned in finished if not self._is_settled(scanned)})
         scan_error: OSError | None = None
         for scanned in finished:
@@ -144,13 +144,13 @@ class DirectoryFeed:
 
     def _report_skipped(self) -> None:
         """Log each file whose format is unknown, once."""
-        for name in sorted(self._folder.skipped - self.state.skipped):
+        for name in sorted(self.folder.skipped - self.state.skipped):
             _logger.warning(
                 "feed %s: %s is ignored: its name has no suffix of a readable format (or set `format`)",
                 self.name,
                 name,
             )
-        self.state.skipped = self._folder.skipped
+        self.state.skipped = self.folder.skipped
 
     def _forget_but(self, names: Collection[str]) -> None:
         """Remove the records of files that no longer exist."""
@@ -174,12 +174,12 @@ class DirectoryFeed:
 
     def _move_committed(self, scanned: ScannedFile) -> None:
         """Move a committed file, but not a newer one that has the same name by now."""
-        if self._folder.is_unchanged(scanned):
-            self._move_to_done(scanned.name)
+        if self.folder.is_unchanged(scanned):
+            self.move_to_done(scanned.name)
 
     async def _take(self, scanned: ScannedFile) -> None:
         """Commit a file, or move it to the failed files."""
-        opened = await asyncio.to_thread(self._folder.open, scanned)
+        opened = await asyncio.to_thread(self.folder.open, scanned)
         if opened is None:  # it was changed or removed after the scan
             return
         file, digest = opened
@@ -221,7 +221,7 @@ class DirectoryFeed:
     def _read(self, scanned: ScannedFile, file: IO[bytes]) -> Iterator[Insert]:
         """Yield the change that inserts the rows of a file."""
         written = self._format_of(scanned)
-        path = self._folder.path / scanned.name
+        path = self.folder.path / scanned.name
         settings = self._rules.settings.over(self._schema.settings)
         if is_row_format(written, settings) and not compression_of(path):
             yield read_rows(file, written, self._schema)
@@ -231,7 +231,7 @@ class DirectoryFeed:
 
     def _recognise(self, scanned: ScannedFile) -> AbstractContextManager[Insert]:
         """Return the same change as `_read`, but read the file like a source of the table."""
-        path = self._folder.path / scanned.name
+        path = self.folder.path / scanned.name
         return self._database.read_file(path, self._format_of(scanned), self.table, self._rules.settings)
 
     def _count(self, scanned: ScannedFile, commit: Commit) -> None:
@@ -253,11 +253,11 @@ class DirectoryFeed:
         _logger.warning("feed %s: %s is refused, see %s", self.name, scanned.name, report)
 
     def _report_refusal(self, scanned: ScannedFile, problems: Sequence[Mapping[str, object]]) -> Path:
-        move = self._rules.afterwards == "move" and self._folder.is_unchanged(scanned)
-        return self._folder.failed(scanned.name, problems, move=move)
+        move = self._rules.afterwards == "move" and self.folder.is_unchanged(scanned)
+        return self.folder.failed(scanned.name, problems, move=move)
 
     def __repr__(self) -> str:
-        return f"<DirectoryFeed {self.name!r}: {self._folder.path}/{self._folder.pattern} into {self.table!r}>"
+        return f"<DirectoryFeed {self.name!r}: {self.folder.path}/{self.folder.pattern} into {self.table!r}>"
 
 
 async def recognise_renamed_feeds(feeds: Sequence[DirectoryFeed], *, are_all: bool) -> None:
@@ -267,8 +267,7 @@ async def recognise_renamed_feeds(feeds: Sequence[DirectoryFeed], *, are_all: bo
     def adopt(cursor: Cursor) -> None:
         core.snapshots.prepare_ledger()
         locations = [
-            FeedLocation(feed.name, feed.table, str(feed._folder.path.resolve()), feed._folder.pattern)
-            for feed in feeds
+            FeedLocation(feed.name, feed.table, str(feed.folder.path.resolve()), feed.folder.pattern) for feed in feeds
         ]
         adopt_receipts(cursor, locations, are_all=are_all)
 

@@ -37,7 +37,7 @@ class FileRetention(Retention):
     def move_to_done(self, name: str) -> None:
         """Move a committed file to ``done``, and give it the present time."""
         with self._moving:
-            path = self._folder._move(name, "done")
+            path = self._folder.move(name, "done")
             if path is not None and _can_set_time(path.lstat()):
                 now_s = self._clock.now().timestamp()
                 os.utime(path, (now_s, now_s))

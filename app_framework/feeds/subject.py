@@ -112,7 +112,7 @@ class SubjectFeed:
         self.table = table.name
         self.subject = subject
         self.state = FeedState()
-        self._schema = table
+        self.schema = table
         self._messenger = messenger
         self._database = database
         self._rules = rules or SubjectRules()
@@ -140,7 +140,7 @@ class SubjectFeed:
             concurrency_max=self._rules.messages_max + BEYOND,
             waiting_max=0,
         )
-        self._service._on_skipped = self._count_skipped
+        self._service.on_skipped = self._count_skipped
         self._task = asyncio.create_task(self._run(), name=f"feed {self.name}")
 
     async def stop(self) -> None:
@@ -165,7 +165,7 @@ class SubjectFeed:
         """Return the response for the sender of a message after its commit."""
         if TYPE_HEADER not in call.headers or ID_HEADER not in call.headers:
             return await self._await_result(self._enqueue(call).outcome)
-        if not self._schema.key:
+        if not self.schema.key:
             self.state.refused += 1
             self.state.last_refusal = f"table {self.table!r} {NEEDS_KEY}"
             raise UserError(self.state.last_refusal)
@@ -243,8 +243,8 @@ class SubjectFeed:
     async def _commit_first(self, messages: list[PendingMessage]) -> int:
         """Commit the first messages, until they have enough rows together. Return their number."""
         rules = self._rules
-        good, bad = await asyncio.to_thread(decoded, messages, rules.format, self._schema, rules.rows_max)
-        self._note_left_out({name for message in good for name in message.left_out})
+        good, bad = await asyncio.to_thread(decoded, messages, rules.format, self.schema, rules.rows_max)
+        self.note_left_out({name for message in good for name in message.left_out})
         for message, error in bad:
             if isinstance(error, UserError):
                 self._refuse(message, error)
@@ -303,8 +303,8 @@ class SubjectFeed:
         """Return the changes of a commit. Rows that can be read only once are decoded again."""
         if self._rules.format in COLUMNS:
             for message in messages:
-                message.decode(self._rules.format, self._schema)
-        return inserts_of(messages, self._schema, self._rules.on_error)
+                message.decode(self._rules.format, self.schema)
+        return inserts_of(messages, self.schema, self._rules.on_error)
 
     def _refuse(self, message: PendingMessage, error: UserError) -> None:
         self.state.refused += 1
@@ -328,7 +328,8 @@ class SubjectFeed:
         _logger.error("feed %s failed", self.name, exc_info=error)
         self._lose(messages, ServiceUnavailableError(f"{type(error).__name__} in feed {self.name!r}"))
 
-    def _note_left_out(self, fields: set[str]) -> None:
+    def note_left_out(self, fields: set[str]) -> None:
+        """Log the fields of events that have no column, each once."""
         if new := sorted(fields - self.state.left_out)[: FIELDS_NAMED_MAX - len(self.state.left_out)]:
             self.state.left_out = self.state.left_out.union(new)
             _logger.warning(

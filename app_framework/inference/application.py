@@ -44,10 +44,10 @@ class InferredApplication:
     profiles: Mapping[str, TableProfile]
     references: Sequence[FoundReference]
     cube: InferredCube
-    _times: Mapping[str, str] = field(default_factory=dict)  # for columns of times, their zone or their notation
-    _warnings: Sequence[str] = ()
-    _rejected: Sequence[RejectedReference] = ()
-    _study: TableStudy | None = field(default=None, kw_only=True, repr=False, compare=False)
+    times: Mapping[str, str] = field(default_factory=dict)  # for columns of times, their zone or their notation
+    warnings: Sequence[str] = ()
+    rejected: Sequence[RejectedReference] = ()
+    study: TableStudy | None = field(default=None, kw_only=True, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ def build_application(
     zone = next((time_zone for time_zone in times.values() if time_zone != SPREADSHEET_DATE), "UTC")
     base = _drop_zone(base, zone)
     referred = [replace(e, table=_drop_zone(e.table, zone), earlier_words=study.earlier.words) for e in referred]
-    cube = replace(infer_cube(reader, base, referred), _time_zone="" if zone == "UTC" else zone)
+    cube = replace(infer_cube(reader, base, referred), time_zone="" if zone == "UTC" else zone)
     add_trees(reader, cube, referred)
     add_columns(cube, base, referred, known)
     cube = guess_main_date(reader, cube, base, referred, references)
@@ -139,13 +139,13 @@ def build_application(
     for name in sorted(reach_tables(references, cube.name) - used):
         cube.omitted[f"{name}.*"] = f"beyond {REFERRED_TABLES_MAX} tables or {PATH_LENGTH_MAX} joins in a row"
     for name in sorted(used):
-        cube.omitted.update({f"{name}.{column}": "unsupported type" for column in database.tables[name]._unsupported})
+        cube.omitted.update({f"{name}.{column}": "unsupported type" for column in database.tables[name].unsupported})
     warnings = [remark for declarations in known.values() for remark in declarations.remarks]
     source = next(table.source for table in tables if table.name == cube.name)
     if source and "skip_totals" not in FORMATS[format_of_files(source.format)].settings:
         warnings += describe_totals(reader, base.profile)
     rejected = list_rejected(reader, roles, references, {table.name: table.key for table in tables}, cube.name)
-    return InferredApplication(tables, profiles, references, cube, times, warnings, rejected, _study=study)
+    return InferredApplication(tables, profiles, references, cube, times, warnings, rejected, study=study)
 
 
 def _describe_times(tables: Sequence[ReferredTable]) -> Iterator[tuple[str, str]]:

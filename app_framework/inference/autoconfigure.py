@@ -98,7 +98,7 @@ class InferenceConfiguration:
             )
         if opened is None or opened.cube in ("", inferred.cube.name):
             return inferred
-        return replace(inferred, cube=replace(inferred.cube, name=opened.cube, _base=inferred.cube.name))
+        return replace(inferred, cube=replace(inferred.cube, name=opened.cube, base=inferred.cube.name))
 
     @bean
     def inferred_cube(self, inferred_application: InferredApplication) -> CubeDefinition:

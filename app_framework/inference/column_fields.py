@@ -41,13 +41,13 @@ def _add_clipped_names(cube: InferredCube, table: ReferredTable) -> None:
     for level in levels:
         alias = table.clipped_title + level.name.removeprefix(table.title)
         if level.name.startswith(f"{table.title}_") and "." in level.text and alias not in taken:
-            cube._aliases.setdefault(alias, [level.name])
+            cube.aliases.setdefault(alias, [level.name])
 
 
 class _ColumnAdder:
     def __init__(self, cube: InferredCube, tables: Sequence[ReferredTable]) -> None:
         self._cube = cube
-        self._taken = {*cube.measures, *(level.name for level in cube.definition.levels), *cube._aliases}
+        self._taken = {*cube.measures, *(level.name for level in cube.definition.levels), *cube.aliases}
         self._names = FieldNames(tables[0].table.roles, self._taken)
         self._uses = Counter(name for table in tables for name in table.table.roles if name not in table.keys)
         hierarchies = [
@@ -67,7 +67,7 @@ class _ColumnAdder:
         )
         self._levels = {body.get("column"): (name, body) for name, body in levels}
         self._measures = {body.get("sum", body.get("avg")): name for name, body in reversed(cube.measures.items())}
-        self._measures |= {text: name for name, text in cube._balances.items()}
+        self._measures |= {text: name for name, text in cube.balances.items()}
         # The dimension for each heading. That of a referenced table exists already if the table has texts.
         self._dimensions = {
             caption(table.title): caption(table.title)
@@ -98,7 +98,7 @@ class _ColumnAdder:
             aliases = [alias for alias in aliases if alias not in self._taken]
         for alias in aliases:
             if alias != RESERVED and alias.strip() and (others := [field for field in fields if field != alias]):
-                self._cube._aliases.setdefault(alias, others)
+                self._cube.aliases.setdefault(alias, others)
                 self._names.reserve(alias)
 
     def _add_values(self, table: ReferredTable, role: ColumnRole) -> tuple[str, dict[str, Any]]:

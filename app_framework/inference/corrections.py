@@ -38,7 +38,7 @@ def list_fields(cube: InferredCube) -> dict[Path, FieldSettings]:
     fields = {}
     for path, body in _walk_fields(cube):
         settings = FieldSettings(body.get("caption", path[-1]), body.get("visible", True), _find_aggregation(body))
-        if path[-1] in cube._balances and body.get("closing") in cube._parts:
+        if path[-1] in cube.balances and body.get("closing") in cube.parts:
             settings = replace(settings, aggregation="closing", level=body["level"], per=body.get("per", [None])[0])
         fields[path] = settings
     return fields
@@ -82,8 +82,8 @@ def _find_aggregation(body: Mapping[str, Any]) -> str | None:
 
 def _walk_fields(cube: InferredCube) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the declaration of each field with its place. A date and a tree are one field each."""
-    yield from ((("measures", name), body) for name, body in cube.measures.items() if name not in cube._parts)
-    aliased = {name for names in cube._aliases.values() for name in names}
+    yield from ((("measures", name), body) for name, body in cube.measures.items() if name not in cube.parts)
+    aliased = {name for names in cube.aliases.values() for name in names}
     for name, dimension in cube.dimensions.items():
         hierarchies = list_hierarchies(dimension).values()
         if any("date" in hierarchy or "tree" in hierarchy for hierarchy in hierarchies):
@@ -126,7 +126,7 @@ def _rename_headings(cube: InferredCube, path: Path, before: str, after: str) ->
 
 def _change_aggregation(cube: InferredCube, name: str, before: str, wanted: FieldSettings) -> dict[str, Any]:
     """Give a measure another aggregation, and return its new declaration."""
-    column = cube._balances[name] if before == "closing" else cube.measures[name][before]
+    column = cube.balances[name] if before == "closing" else cube.measures[name][before]
     pattern = cube.measures[name].get("format", "")
     body: dict[str, Any] = {str(wanted.aggregation): column}
     if wanted.aggregation == "closing":

@@ -31,7 +31,7 @@ def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredC
     known = {level.name: level.text for level in inferred.definition.levels}
     sums = {
         alias: name
-        for alias, names in inferred._aliases.items()
+        for alias, names in inferred.aliases.items()
         for name in names
         if "sum" in inferred.measures.get(name, ()) and alias not in definitions
     }
@@ -58,7 +58,7 @@ def define_fields(inferred: InferredCube, definitions: Definitions) -> InferredC
 def _release_aliases(cube: InferredCube, name: str, *, is_level: bool) -> None:
     """Drop the aliases that a definition displaces, and those of a field of the other kind that it replaces."""
     is_measure = not is_level
-    for alias, names in cube._aliases.items():
+    for alias, names in cube.aliases.items():
         if alias == name:  # a query defines an alias of a measure, so no level can have its name either
             names[:] = [field_name for field_name in names if is_measure and field_name not in cube.measures]
         elif alias.casefold() == name.casefold():

@@ -56,24 +56,24 @@ class InferredCube:
     measures: dict[str, dict[str, Any]] = field(default_factory=dict)
     reasons: dict[Path, str] = field(default_factory=dict)  # by path, such as ``("measures", "distance")``
     omitted: dict[str, str] = field(default_factory=dict)  # the columns without a field, each with the reason
-    _aliases: dict[str, list[str]] = field(default_factory=dict)  # the fields for which each further name stands
+    aliases: dict[str, list[str]] = field(default_factory=dict)  # the fields for which each further name stands
     _time_zone: str = ""
-    _base: str = ""  # its base table, if the user has chosen another one
+    base: str = ""  # its base table, if the user has chosen another one
     _has_trends: bool = True  # false if none of its dates is the main one
     _mixed: frozenset[str] = frozenset()  # the expressions of the amounts that have several currencies
-    _balances: dict[str, str] = field(default_factory=dict)  # the expression of each inferred closing value, by name
-    _parts: set[str] = field(default_factory=set)  # the hidden measures from which these are computed
+    balances: dict[str, str] = field(default_factory=dict)  # the expression of each inferred closing value, by name
+    parts: set[str] = field(default_factory=set)  # the hidden measures from which these are computed
 
     @property
     def definition(self) -> CubeDefinition:
         """The declaration of the cube."""
-        return read_cube(self.name, self._base or self.name, self.document)
+        return read_cube(self.name, self.base or self.name, self.document)
 
     @property
     def document(self) -> dict[str, Any]:
         """The cube as a configuration declares it."""
         zone = {"time-zone": self._time_zone} if self._time_zone else {}
-        aliases = {alias: names[0] if len(names) == 1 else names for alias, names in self._aliases.items() if names}
+        aliases = {alias: names[0] if len(names) == 1 else names for alias, names in self.aliases.items() if names}
         fields = {"dimensions": self.dimensions, "measures": self.measures}
         trends = {} if self._has_trends else {"trends": False}
         return {"caption": self.caption, **zone, **trends, **fields, **({"aliases": aliases} if aliases else {})}
@@ -225,7 +225,7 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
     for column_role in base.having(Use.OMITTED):
         if column_role.column.type.family == "array" and column_role.column.type.element.family == "float":
             builder.add_vector(column_role.column)
-    cube._aliases.update({former: [name] for former, name in builder.names.moved.items()})
+    cube.aliases.update({former: [name] for former, name in builder.names.moved.items()})
     return lead_with_amount(replace(cube, _mixed=frozenset(map(column_text, mixed))))
 
 
@@ -235,7 +235,7 @@ def lead_with_amount(cube: InferredCube) -> InferredCube:
     A sum of several currencies means nothing, so it never leads.
     """
     for name, body in cube.measures.items():
-        summed = cube.measures.get(body.get("closing", ""), body).get("sum", cube._balances.get(name))
+        summed = cube.measures.get(body.get("closing", ""), body).get("sum", cube.balances.get(name))
         if body.keys() & {"sum", "closing"} and body.get("visible", True) and summed not in cube._mixed:
             return replace(cube, measures={name: body, **cube.measures})
     return cube
@@ -510,7 +510,7 @@ class _Builder:
         def add_part(suffix: str, document: dict[str, Any], reason: str) -> str:
             part = self._name(f"{name}_{suffix}")
             self._measure(part, {**document, "visible": False}, reason)
-            self.cube._parts.add(part)
+            self.cube.parts.add(part)
             return part
 
         if role.closing.order:
@@ -533,7 +533,7 @@ class _Builder:
             "format": "#,##0" if column.kind == "integer" else "#,##0.00",
         }
         self._measure(name, document, "a balance or a stock, which is not added up over time")
-        self.cube._balances[name] = value
+        self.cube.balances[name] = value
 
     def _write_date(self, column: str) -> str:
         return self._base.write_date(self._base.roles[column], column_text(column))

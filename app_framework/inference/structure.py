@@ -49,7 +49,7 @@ async def restructure(
     Raises:
         CorrectionError: there is no such table.
     """
-    study = application._study
+    study = application.study
     name = application.cube.name
     assert study is not None
     if not main_table:
@@ -71,4 +71,4 @@ async def restructure(
         ),
         INFERENCE_S_MAX,
     ).wait()
-    return replace(built, cube=replace(built.cube, name=name, _base=main_table))
+    return replace(built, cube=replace(built.cube, name=name, base=main_table))

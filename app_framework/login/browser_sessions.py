@@ -281,11 +281,11 @@ class BrowserSessions(Sessions, Lifecycle):
 
     @property
     @override
-    def _has_browser_login(self) -> bool:
+    def has_browser_login(self) -> bool:
         return self.ways.users or self.ways.company
 
     @override
-    def _find_metadata(self, path: str) -> str:
+    def find_metadata(self, path: str) -> str:
         return METADATA + path if self.ways.company and path == "/mcp" else ""
 
     def of_same_user(self, user: Principal) -> list[SessionRecord]:

@@ -89,7 +89,7 @@ class MessageDrain(Lifecycle):
         with suppress(TimeoutError):
             async with asyncio.timeout(self.left_s / 2):  # further messages may keep arriving
                 for messenger in self.messengers:
-                    await messenger._wait_until_idle()
+                    await messenger.wait_until_idle()
         self.left_s = until_s - loop_time_s()
 
 
@@ -107,7 +107,7 @@ class HandlerShutdown(Lifecycle):
     async def stop(self) -> None:
         """Give the handlers the rest of `messaging.drain-timeout`, then cancel them."""
         for messenger in self._drain.messengers:
-            if not await messenger._end_handlers(max(self._drain.left_s, 0.1)):
+            if not await messenger.end_handlers(max(self._drain.left_s, 0.1)):
                 text = "messenger %s did not finish its calls in time (messaging.drain-timeout)"
                 _logger.warning(text, messenger.protocol)
 

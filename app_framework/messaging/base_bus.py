@@ -35,7 +35,7 @@ class BaseBus(Bus, Generic[S]):
     def __init__(self, name: str) -> None:
         self.name = name
         self._closed = False
-        self._subscriptions: set[S] = set()
+        self.subscriptions: set[S] = set()
         self._listeners: list[tuple[Callable[[BusEvent], None], asyncio.AbstractEventLoop | None]] = []
         self._inbox_prefix = f"_INBOX.{secrets.token_hex(8)}"
         self._inboxes = itertools.count(1)
@@ -50,7 +50,7 @@ class BaseBus(Bus, Generic[S]):
 
     async def drain(self, timeout_s: float = defaults.DRAIN_TIMEOUT_S) -> None:
         """End all subscriptions, handle waiting messages within the time limit, and close; see `Bus.drain`."""
-        ends = [asyncio.ensure_future(subscription.unsubscribe()) for subscription in tuple(self._subscriptions)]
+        ends = [asyncio.ensure_future(subscription.unsubscribe()) for subscription in tuple(self.subscriptions)]
         try:
             if ends and (await asyncio.wait(ends, timeout=timeout_s))[1]:
                 raise DeadlineExceededError("drain", timeout_s)
@@ -78,18 +78,19 @@ class BaseBus(Bus, Generic[S]):
         if self._closed:
             raise DisconnectedError(self.name, "it is closed")
 
-    async def _handle(self, subject: str, handler: Handler, message: Message) -> None:
+    async def handle(self, subject: str, handler: Handler, message: Message) -> None:
         """Call the handler of a subscription. Its errors become events, even a cancellation of what it awaits."""
         try:
             await handler(message)
         except asyncio.CancelledError:
             if (task := asyncio.current_task()) is None or task.cancelling():
                 raise
-            self._emit("error", f"the handler of {subject!r} awaited something that was cancelled")
+            self.emit("error", f"the handler of {subject!r} awaited something that was cancelled")
         except Exception as error:
-            self._emit("error", f"{type(error).__name__}: {error}")
+            self.emit("error", f"{type(error).__name__}: {error}")
 
-    def _emit(self, kind: EventKind, detail: str = "") -> None:
+    def emit(self, kind: EventKind, detail: str = "") -> None:
+        """Notify the listeners of the bus, each on its own event loop."""
         event = BusEvent(kind, detail)
         for listener, loop in tuple(self._listeners):
             if loop is not None and loop is not running_loop():
@@ -160,7 +161,7 @@ class QueuedSubscription(ABC):
         if self._ended:
             return
         if len(self._pending) >= self._pending_max or self._pending_bytes >= PENDING_BYTES_MAX:
-            self.bus._emit("slow-consumer", self.subject)
+            self.bus.emit("slow-consumer", self.subject)
             return
         self._pending.append(message)
         self._pending_bytes += len(message.data)
@@ -175,13 +176,13 @@ class QueuedSubscription(ABC):
             while True:
                 while self._pending:
                     self._pending_bytes -= len(self._pending[0].data)
-                    await self.bus._handle(self.subject, self._handler, self._pending.popleft())
+                    await self.bus.handle(self.subject, self._handler, self._pending.popleft())
                 if self._ended:
                     return
                 self._wake = self._loop.create_future()
                 await self._wake
         finally:
-            self.bus._subscriptions.discard(self)
+            self.bus.subscriptions.discard(self)
 
 
 def running_loop() -> asyncio.AbstractEventLoop | None:

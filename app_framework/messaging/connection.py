@@ -47,7 +47,7 @@ class NatsConnection:
     credentials: Path | None = None
     nkey: Path | None = None
     needs_remote_tls: bool = field(default=False, repr=False, kw_only=True)
-    _is_own: bool = field(default=False, repr=False, compare=False, kw_only=True)  # whether this node runs the server
+    is_own: bool = field(default=False, repr=False, compare=False, kw_only=True)  # whether this node runs the server
 
     @property
     def token(self) -> str:

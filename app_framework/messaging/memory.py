@@ -209,7 +209,7 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         """Call a handler with every message on a subject, on the event loop that is running now."""
         self._check_subscription(subject, queue)
         subscription = MemorySubscription(self, subject, handler, queue, pending_max)
-        self._subscriptions.add(subscription)
+        self.subscriptions.add(subscription)
         self._router.add_subscription(subscription)
         return subscription
 
@@ -231,7 +231,7 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         """Disconnect this connection, as if its server had failed. Other connections of the node stay connected."""
         if self._connected:
             self._connected = False
-            self._emit("disconnected")
+            self.emit("disconnected")
 
     def reconnect(self) -> None:
         """Connect again, and send the buffered messages."""
@@ -241,12 +241,12 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         buffered, self._buffer, self._buffer_bytes = self._buffer, [], 0
         for message in buffered:
             self._router.route(self, message)
-        self._emit("reconnected")
+        self.emit("reconnected")
 
     def cut_off(self) -> None:
         """End the connection of a killed node without running any of its code."""
         self._connected = False
-        for subscription in self._subscriptions:
+        for subscription in self.subscriptions:
             self._router.remove_subscription(subscription)
 
     async def close(self) -> None:
@@ -256,11 +256,11 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         self._closed = True
         self._connected = False
         self._router.remove_bus(self)
-        subscriptions, self._subscriptions = self._subscriptions, set()
+        subscriptions, self.subscriptions = self.subscriptions, set()
         for subscription in subscriptions:
             self._router.remove_subscription(subscription)
             subscription.stop()
-        self._emit("closed")
+        self.emit("closed")
         await asyncio.sleep(0)
 
     def __repr__(self) -> str:
@@ -270,7 +270,7 @@ class MemoryBus(BaseBus["MemorySubscription"]):
             state = "connected"
         else:
             state = "disconnected"
-        return f"<MemoryBus {self.name!r} {state}, {len(self._subscriptions)} subscriptions>"
+        return f"<MemoryBus {self.name!r} {state}, {len(self.subscriptions)} subscriptions>"
 
 
 class MemorySubscription(QueuedSubscription):

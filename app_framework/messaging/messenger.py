@@ -81,7 +81,7 @@ class Messenger:
         self.limits = limits or MessengerLimits()
         self.direct = direct
         self._tls = tls
-        self._rpc = Rpc(bus, limits=self.limits, stamp=stamp, heard=heard)
+        self.rpc = Rpc(bus, limits=self.limits, stamp=stamp, heard=heard)
         self._services: set[Service] = set()
         self._subscribers: dict[Subscriber, None] = {}
         self._payloads = PayloadTransfers(tickets_max=self.limits.tickets_max, ttl_s=self.limits.ticket_lifetime_s)
@@ -98,12 +98,12 @@ class Messenger:
     @property
     def traffic(self) -> Traffic:
         """The number and size of all messages since the messenger was created."""
-        return self._rpc.traffic
+        return self.rpc.traffic
 
     @property
     def requests_open(self) -> int:
         """The number of requests and streams that wait for responses."""
-        return len(self._rpc.open)
+        return len(self.rpc.open)
 
     @property
     def calls_open(self) -> int:
@@ -118,7 +118,7 @@ class Messenger:
             PayloadTooLargeError: when payload and headers exceed `Bus.message_bytes_max`.
             DisconnectedError: when the connection is closed, or its buffer is full during an interruption.
         """
-        await self._rpc.send(subject, data, headers=self._rpc.outgoing(headers))
+        await self.rpc.send(subject, data, headers=self.rpc.outgoing(headers))
 
     async def subscribe(
         self, subject: str, handler: Handler, *, queue: str = "", pending_max: int | None = None
@@ -136,7 +136,7 @@ class Messenger:
             InvalidSubjectError: when the subject is invalid.
             DisconnectedError: when the connection is closed.
         """
-        subscriber = Subscriber(self._rpc, subject, handler, lambda ended: self._subscribers.pop(ended, None))
+        subscriber = Subscriber(self.rpc, subject, handler, lambda ended: self._subscribers.pop(ended, None))
         await subscriber.open(queue, self.limits.pending_max if pending_max is None else pending_max)
         self._subscribers[subscriber] = None
         return subscriber
@@ -156,7 +156,7 @@ class Messenger:
             DisconnectedError: when there is no connection. Nothing was sent.
             TooManyRequestsError: when `requests_open_max` requests are waiting already.
         """
-        return await self._rpc.request(subject, data, timeout_s, headers)
+        return await self.rpc.request(subject, data, timeout_s, headers)
 
     def stream(
         self,
@@ -190,7 +190,7 @@ class Messenger:
         def download(ticket: bytes, left_s: float) -> AsyncGenerator[bytes, None]:
             return self.claim(ticket, timeout_s=left_s, idle_s=idle_s)
 
-        return self._rpc.stream(
+        return self.rpc.stream(
             subject,
             data,
             timeout_s=timeout_s,
@@ -226,7 +226,7 @@ class Messenger:
             direct: whether streamed responses use direct connections, if this messenger supports them.
         """
         service = Service(
-            self._rpc,
+            self.rpc,
             subject,
             handler,
             concurrency_max=self.limits.concurrency_max if concurrency_max is None else concurrency_max,
@@ -252,7 +252,7 @@ class Messenger:
             DeadlineExceededError: when there is no response in time.
             DisconnectedError: when there is no connection. Nothing was sent.
         """
-        return await self._rpc.ask(subject, data, timeout_s, headers)
+        return await self.rpc.ask(subject, data, timeout_s, headers)
 
     async def offer(self, source: bytes | AsyncIterable[bytes]) -> bytes:
         """Return a ticket with which any node can download large bytes once, within the lifetime of a ticket.
@@ -314,9 +314,9 @@ class Messenger:
         """
         loop = asyncio.get_running_loop()
         until_s = loop.time() + timeout_s
-        is_handled = await self._end_handlers(timeout_s, tuple(self._services))
+        is_handled = await self.end_handlers(timeout_s, tuple(self._services))
         is_finished = self.direct is None or await self.direct.finish(max(0.0, until_s - loop.time()))
-        is_handled &= await self._end_handlers(max(0.1, until_s - loop.time()), tuple(self._subscribers))
+        is_handled &= await self.end_handlers(max(0.1, until_s - loop.time()), tuple(self._subscribers))
         await self._stop()
         await self.bus.drain(max(0.1, until_s - loop.time()))
         if not (is_handled and is_finished):
@@ -340,25 +340,25 @@ class Messenger:
 
     def _count_losses(self, event: BusEvent) -> None:
         if event.kind == "slow-consumer":
-            self._rpc.count_loss(event.detail, "too many were waiting for their handler (messaging.max-pending)")
+            self.rpc.count_loss(event.detail, "too many were waiting for their handler (messaging.max-pending)")
             # The event names only the subject. Services that share it get the same messages, and overflow in turn.
             if services := [candidate for candidate in self._services if candidate.subject == event.detail]:
-                service = min(services, key=lambda candidate: candidate._overflows)
-                service._overflows += 1
-                service._on_skipped()
+                service = min(services, key=lambda candidate: candidate.overflows)
+                service.overflows += 1
+                service.on_skipped()
         elif event.kind == "error" and event.detail.lower().startswith("nats: permissions violation"):
             self.traffic.errors += 1
             _logger.error("%s. Give the user of this node the permission on the NATS servers", event.detail)
 
-    async def _wait_until_idle(self) -> None:
+    async def wait_until_idle(self) -> None:
         """Wait until the messages and calls that have arrived are handled."""
         while True:
             await asyncio.sleep(0)  # a handler whose message has just arrived begins now
-            if not any(handler._is_busy for handler in self._list_handlers()):
+            if not any(handler.is_busy for handler in self._list_handlers()):
                 return
             await asyncio.sleep(IDLE_POLL_S)
 
-    async def _end_handlers(self, timeout_s: float, handlers: Sequence[Service | Subscriber] | None = None) -> bool:
+    async def end_handlers(self, timeout_s: float, handlers: Sequence[Service | Subscriber] | None = None) -> bool:
         """End some or all subscriptions and services, and return whether they have finished in time.
 
         The others are cancelled. The messenger can still send.
@@ -385,7 +385,7 @@ class Messenger:
             await service.stop()
         self._services.clear()
         self._subscribers.clear()
-        self._rpc.close()
+        self.rpc.close()
         self._payloads.clear()
         if self.direct is not None:
             await self.direct.close()

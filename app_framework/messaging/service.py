@@ -112,8 +112,8 @@ class Service:
         self._running: set[Job] = set()
         self._jobs: dict[str, Job] = {}
         self._is_stopped = False
-        self._on_skipped: Callable[[], object] = lambda: None  # for each message that never reaches the handler
-        self._overflows = 0  # the messages that the bus has dropped
+        self.on_skipped: Callable[[], object] = lambda: None  # for each message that never reaches the handler
+        self.overflows = 0  # the messages that the bus has dropped
         self._idle = asyncio.Event()
         self._idle.set()
         self._subscriptions: list[Subscription] = []
@@ -148,7 +148,7 @@ class Service:
         self._is_stopped = True
         waiting, self._waiting = self._waiting, deque()
         for job in waiting:
-            self._on_skipped()
+            self.on_skipped()
             await self._refuse_closing(job.message)
         tasks = []
         for job in tuple(self._running):
@@ -163,7 +163,7 @@ class Service:
         return f"<Service {self.subject!r}, {len(self._running)} run, {len(self._waiting)} wait>"
 
     @property
-    def _is_busy(self) -> bool:
+    def is_busy(self) -> bool:
         """True while calls are running. Streams do not count, because they can last as long as the node."""
         return any(not job.window_bytes for job in self._running)
 
@@ -171,11 +171,11 @@ class Service:
         self._rpc.count_received(message)
         self._rpc.report_headers(message.headers)
         if self._is_stopped:
-            self._on_skipped()
+            self.on_skipped()
             await self._refuse_closing(message)
             return
         if len(self._running) >= self._concurrency_max and len(self._waiting) >= self._waiting_max:
-            self._on_skipped()
+            self.on_skipped()
             waiting = self._waiting_max or self._concurrency_max
             await self._refuse(message, "OVERLOADED", f"{waiting} calls wait already on {self.subject!r}")
             return
@@ -212,7 +212,7 @@ class Service:
             following = self._waiting.popleft()
             if following.cancelled or following.call.remaining_s <= 0:
                 self._jobs.pop(following.message.reply, None)
-                self._on_skipped()
+                self.on_skipped()
                 self._count_timeout(following)
             else:
                 self._start(following)

@@ -48,7 +48,8 @@ class Subscriber:
         return repr(self._subscription)
 
     @property
-    def _is_busy(self) -> bool:
+    def is_busy(self) -> bool:
+        """Whether a message is being handled."""
         return self._handling is not None
 
     async def _receive(self, message: Message) -> None:

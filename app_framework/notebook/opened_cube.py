@@ -117,7 +117,7 @@ class OpenedCube(Cube):
             {
                 "rows": [short.get(name, name) for name in down],
                 "columns": [short.get(name, name) for name in across],
-                "values": [*map(model._resolve_measure, values)],
+                "values": [*map(model.resolve_measure, values)],
                 "where": {short.get(name, name): json_value(value) for name, value in (where or {}).items()},
                 "branch": branch,
             }

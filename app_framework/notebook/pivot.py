@@ -94,7 +94,7 @@ def write_layout(layout: Mapping[str, object]) -> str:
 
 def tabulate(answer: Answer, down: int, across: int) -> PlainTable:
     """Return an answer as a table. Its first `down` levels name the rows, and the next `across` ones the columns."""
-    heads, cells, numbers, _ = answer._shown(CELLS_MAX, exact=False)
+    heads, cells, numbers, _ = answer.shown(CELLS_MAX, exact=False)
     for texts, row in zip(cells, answer.rows, strict=False):
         texts[:] = [f"{len(v):,} values" if isinstance(v, list) else text for text, v in zip(texts, row, strict=True)]
     levels = down + across
@@ -113,4 +113,4 @@ def tabulate(answer: Answer, down: int, across: int) -> PlainTable:
         heads = [*heads[:down], *(f"{heads[at]} ({', '.join(columns[column])})" for column, at in places)]
         numbers = {down + place for place, (_, at) in enumerate(places) if at in numbers}
     cut = f"Only the first {ROWS_MAX} rows are shown." if len(cells) > ROWS_MAX else ""
-    return PlainTable(heads, cells[:ROWS_MAX], numbers, " ".join([*answer._list_remarks(), cut]).strip())
+    return PlainTable(heads, cells[:ROWS_MAX], numbers, " ".join([*answer.list_remarks(), cut]).strip())

@@ -31,7 +31,8 @@ class Catalog:
         """Describe the catalog and its cubes."""
         return {"name": self.name, "cubes": [describe(cube) for cube in self.cubes.values()]}
 
-    def _with_cubes(self, cubes: Mapping[str, Queryable]) -> Catalog:
+    def with_cubes(self, cubes: Mapping[str, Queryable]) -> Catalog:
+        """Return a catalog of this name with other cubes."""
         catalog = Catalog(self.name, ())
         catalog.cubes = cubes
         return catalog
@@ -60,22 +61,22 @@ class CubeSource(ABC):
         """Return additions to the description of a cube."""
         return {}
 
-    def _list_wholes(self) -> Sequence[WholeDefinition]:
+    def list_wholes(self) -> Sequence[WholeDefinition]:
         """Return the cubes with `parts` that this source serves."""
         return ()
 
-    def _check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
+    def check_models(self, models: Sequence[CubeModel], database: Database) -> Sequence[ModelProblem]:
         """Return the reasons why this source cannot work with new cubes of the database."""
         return ()
 
-    def _list_used_columns(self, cube: str, table: str) -> Collection[str] | None:
+    def list_used_columns(self, cube: str, table: str) -> Collection[str] | None:
         """Return the columns of a table that one of its cubes is known to use, None if it does not have the table."""
         return None
 
-    def _find_forwarder(self, cube: str) -> WriteForwarder | None:
+    def find_forwarder(self, cube: str) -> WriteForwarder | None:
         """Return the sender of the writes through a cube of the database, if other nodes need them too."""
         return None
 
-    def _take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
+    def take_over(self, cubes: Sequence[Cube]) -> Mapping[str, Queryable]:
         """Return the cubes that serve queries instead of some cubes of the database, by name."""
         return {}

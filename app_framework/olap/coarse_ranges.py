@@ -65,7 +65,7 @@ def attach_covers(query: CubeQuery, covers: Mapping[DayRange, Cover]) -> CubeQue
     if not covers and not isinstance(query, CoveredQuery):
         return query
     values = {part.name: getattr(query, part.name) for part in fields(CubeQuery)}
-    return CoveredQuery(["-"])._copy_with(**values, covers=tuple(covers.items()))
+    return CoveredQuery(["-"]).copy_with(**values, covers=tuple(covers.items()))
 
 
 def read_covers(query: CubeQuery) -> tuple[tuple[DayRange, Cover], ...]:
@@ -96,7 +96,7 @@ class RangeCoarsener:
     def __init__(self, model: CubeModel, query: CubeQuery) -> None:
         self._model = model
         self._query = query
-        self._zone = query.time_zone or model._time_zone
+        self._zone = query.time_zone or model.time_zone
         self._names = [name for name in (*query.measures, *query.having) if name in model.measures]
 
     @cached_property

@@ -296,7 +296,7 @@ class DateLevels:
         hierarchy = self.model.hierarchy_of(level)
         found = [own, *map(self._as_dates, hierarchy.levels[level.ordinal + 1 :]), self._as_path(hierarchy, level)]
         if part is not None and part[1]:
-            others = (other for other in self.model.levels if not self.model._is_spare(other))
+            others = (other for other in self.model.levels if not self.model.is_spare(other))
             found += [self._as_dates(other) for other in others if self._read_date(other) == part[1]]
         return min(filter(None, found), key=_rank_unit, default=None)
 

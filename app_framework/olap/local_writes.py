@@ -15,7 +15,7 @@ def check_local_write(manager: Manager, cube: str, table: str, node: str | None)
     found = manager.cube(cube)
     if not isinstance(found, Cube):
         raise WriteRefusedError(f"Cube {cube!r} has no tables that can be changed.", "CONFLICT")
-    if manager._is_distributed(cube):
+    if manager.is_distributed(cube):
         text = f"Cube {cube!r} is a data cube. Write through its query cube, which sends each row to its node."
         raise WriteRefusedError(text, "CONFLICT")
     if table not in (tables := tables_behind(found.model, {})):

@@ -31,7 +31,7 @@ def has_long_definitions(define: Mapping[str, object]) -> bool:
 
 def is_long(query: CubeQuery) -> bool:
     """Return whether a query takes long to plan."""
-    return query._filter_values > LONG_VALUES or has_long_definitions(query.define)
+    return query.filter_values > LONG_VALUES or has_long_definitions(query.define)
 
 
 async def run_off_loop(work: Callable[[], T], *, if_long: bool) -> T:

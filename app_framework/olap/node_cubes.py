@@ -78,11 +78,11 @@ class NodeAsyncCubes(AsyncCubes):
 class NodeCubes(Cubes):
     """The cubes of this node for ordinary functions."""
 
-    _access: NodeCubeAccess
+    access: NodeCubeAccess
 
     def seen_by(self, principal: Principal | None) -> Self:
         """Return the cubes under the rules for a user. Handlers of requests receive these."""
-        return type(self)(self._access.restrict(principal))
+        return type(self)(self.access.restrict(principal))
 
 
 class NodeCubeAccess(CubeAccess):
@@ -90,7 +90,7 @@ class NodeCubeAccess(CubeAccess):
 
     def __init__(self, manager: Manager, node: str, followers: Followers, *, as_user: bool = False) -> None:
         self._root = self._given = manager
-        self._find_user: Callable[[], Principal | NoUser | None] = manager._find_caller
+        self._find_user: Callable[[], Principal | NoUser | None] = manager.find_caller
         if as_user and manager._unrestricted is None:  # this node has no rules, but those with the rows may have
             self._find_user = CURRENT_USER.get
         # A component that reads all rows still passes on the keys of the user whom it serves.
@@ -111,7 +111,7 @@ class NodeCubeAccess(CubeAccess):
 
     @property
     def _manager(self) -> Manager:
-        return self._given._for_caller()
+        return self._given.for_caller()
 
     @property
     def _whole(self) -> Manager:
@@ -236,7 +236,7 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.olap.cellset import shown_in
         from app_framework.olap.query import CubeQuery
 
-        found = self._manager._route_members(cube, wanted["level"])
+        found = self._manager.route_members(cube, wanted["level"])
         options = dict(wanted)
         least = options.pop("min-version", {})
         await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
@@ -255,7 +255,7 @@ class NodeCubeAccess(CubeAccess):
         )
         if author is not None and not write.format:
             user = author.principal
-            check_deletion([self._root], user, partial(self._root._may, user), write.table, write.content)
+            check_deletion([self._root], user, partial(self._root.may, user), write.table, write.content)
         with self._hiding_branches():
             return await self._write(cube, write, author)
 
@@ -265,7 +265,7 @@ class NodeCubeAccess(CubeAccess):
         from app_framework.olap.execution.deletion import delete_where
         from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError, read_rows
 
-        forwarder = self._manager._find_forwarder(cube)
+        forwarder = self._manager.find_forwarder(cube)
         key_owner = identify_user(self._find_key_owner())
         body = await asyncio.to_thread(write.encode) if write.is_long else write.encode()
         refuse_after_deadline()
@@ -292,7 +292,7 @@ class NodeCubeAccess(CubeAccess):
     @in_node
     async def change_branch(self, cube: str, change: BranchChange, /) -> None:
         """Create or delete a branch here, or let a query cube do so on its nodes."""
-        forwarder = self._manager._find_forwarder(cube)
+        forwarder = self._manager.find_forwarder(cube)
         refuse_after_deadline()
         author = self._check_change(describe_change(change, cube))
         with self._hiding_branches():
@@ -314,7 +314,7 @@ class NodeCubeAccess(CubeAccess):
         """Keep the branches that the user may not read out of suggestions."""
         from app_framework.olap.access.cube_proxies import hiding_branches
 
-        return hiding_branches(self._manager._closed_branches)
+        return hiding_branches(self._manager.closed_branches)
 
     async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
         """Follow a query until the node stops. A slow reader skips outdated results."""
@@ -386,12 +386,12 @@ class Followers:
 def to_answer(cells: CellSet) -> Answer:
     """Return cells as the result that a client reads from their JSON."""
     document = {**_describe_cells(cells), "grouping": cells.grouping}
-    return Answer._of_values(document, _convert_rows(cells.rows, [column.type for column in cells.columns]))
+    return Answer.of_values(document, _convert_rows(cells.rows, [column.type for column in cells.columns]))
 
 
 def _describe_cells(cells: CellSet) -> dict[str, object]:
     """Return the document of a result without its rows."""
-    document = cells._build_document()
+    document = cells.build_document()
     if cells.partial:
         document["missing"] = to_json_value(cells.missing, Decimal)
     return document
@@ -419,7 +419,7 @@ async def _convert_cells(cells: CellSet) -> Answer:
 def _convert_row_set(rows: RowSet) -> CellRows:
     types = [column.type for column in rows.columns]
     converted = (row for piece in rows.pieces() for row in _convert_rows(piece, types))
-    return CellRows._of_values(to_json_value(rows.head(), Decimal), converted)
+    return CellRows.of_values(to_json_value(rows.head(), Decimal), converted)
 
 
 def _convert_rows(rows: Sequence[Sequence[Any]], types: Sequence[str]) -> Iterable[Sequence[Any]]:

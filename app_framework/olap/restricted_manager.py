@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from typing_extensions import override
+
 from app_framework.olap.access.column_guard import ColumnGuard
 from app_framework.olap.access.cube_proxies import BranchGuard, CheckChange, find_branch_refusal, hide_branches
 from app_framework.olap.catalog import Catalog
@@ -44,7 +46,7 @@ class ReadableManager(Manager):
         self._whole = whole
         self._part_of = part_of
         self._is_restricted = is_restricted
-        self._check_change: CheckChange = lambda change: None
+        self.check_change: CheckChange = lambda change: None
         self._read: tuple[Mapping[str, Catalog], dict[str, Queryable]] = ({}, {})
 
     @property
@@ -56,7 +58,7 @@ class ReadableManager(Manager):
     def catalogs(self) -> Mapping[str, Catalog]:
         """The catalogs by name, with the readable cubes."""
         return {
-            name: catalog._with_cubes(self._readable(catalog.cubes)) for name, catalog in self._whole.catalogs.items()
+            name: catalog.with_cubes(self._readable(catalog.cubes)) for name, catalog in self._whole.catalogs.items()
         }
 
     def unrestricted(self) -> Manager:
@@ -87,7 +89,7 @@ class ReadableManager(Manager):
         self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], requests: Sequence[CubeRequest]
     ) -> list[T]:
         """Check branches and columns here, because queries that share their work do not call their cube."""
-        closed = self._closed_branches
+        closed = self.closed_branches
         checked = [request if isinstance(request, Exception) else self._check_request(request) for request in requests]
         results = await run(self, checked)
         if closed:
@@ -103,10 +105,11 @@ class ReadableManager(Manager):
                 cube.af_rights.check_query(query)
             except QueryError as error:
                 return error
-        return find_branch_refusal(self._closed_branches, query.branch) or request
+        return find_branch_refusal(self.closed_branches, query.branch) or request
 
-    def _is_distributed(self, cube: str) -> bool:
-        return self._whole._is_distributed(cube)
+    @override
+    def is_distributed(self, cube: str) -> bool:
+        return self._whole.is_distributed(cube)
 
     def _about(self, cube: str) -> dict[str, object]:
         """Leave out what other sources know about the whole cube."""
@@ -124,9 +127,9 @@ class ReadableManager(Manager):
     def _guard(self, cube: Queryable, part: ReadablePart) -> Queryable:
         """Return the readable part of a cube behind the checks of the user's requests."""
         if part.columns is not None:
-            return cast("Queryable", ColumnGuard(cube, self._closed_branches, self._check_change, part.columns))
-        if self._closed_branches or hasattr(cube, "insert"):  # only query cubes have writes
-            return cast("Queryable", BranchGuard(cube, self._closed_branches, self._check_change))
+            return cast("Queryable", ColumnGuard(cube, self.closed_branches, self.check_change, part.columns))
+        if self.closed_branches or hasattr(cube, "insert"):  # only query cubes have writes
+            return cast("Queryable", BranchGuard(cube, self.closed_branches, self.check_change))
         return cube
 
     def _made(self) -> dict[str, Queryable]:
@@ -144,18 +147,18 @@ class WholeManager(ReadableManager):
     def __init__(self, whole: Manager) -> None:
         super().__init__(whole, lambda cube: WHOLE)
         self._rules = whole._rules
-        self._modeler = whole._modeler
-        self._sources = whole._sources
+        self.modeler = whole.modeler
+        self.sources = whole.sources
 
     @property
     def cubes(self) -> Mapping[str, Queryable]:
         """The cubes of all catalogs by name."""
-        return self._whole._current.cubes
+        return self._whole.current.cubes
 
     @property
     def catalogs(self) -> Mapping[str, Catalog]:
         """The catalogs by name."""
-        return self._whole._current.catalogs
+        return self._whole.current.catalogs
 
     def seen_by(self, principal: Principal | None) -> Manager:
         """Return the manager with the parts of the cubes that a user may read."""
@@ -177,7 +180,7 @@ def explain_rules(whole: Queryable, seen: Manager, rules: CubeRules, principal: 
     """Return the visible and hidden names of a cube for a user, and the meaning of each rule."""
     every = _names(whole)
     visible = _names(seen.cubes[whole.name]) if whole.name in seen.cubes else []
-    parts = [{"cube": part, **_explain_rows(part, rules, principal)} for part in rules._list_ruled_parts(whole.name)]
+    parts = [{"cube": part, **_explain_rows(part, rules, principal)} for part in rules.list_ruled_parts(whole.name)]
     return {
         "cube": whole.name,
         "groups": sorted(principal.groups),

@@ -138,8 +138,8 @@ class Heartbeat:
         await own.close()
 
     async def _execute(self, own: SqlDatabase, work: Callable[[sa.Connection], object]) -> None:
-        with self._database._background_write:
-            if self._database._bound_to is None:
+        with self._database.background_write:
+            if self._database.bound_to is None:
                 # A frozen process must hold no lock on a row.
                 await own.run(work, isolation_level="AUTOCOMMIT", **self._sessions.options)
 

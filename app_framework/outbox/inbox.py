@@ -67,7 +67,7 @@ class Inbox:
     async def stop(self) -> None:
         """Store the events that have arrived, and unsubscribe."""
         await self._tasks.stop()
-        await self._messenger._end_handlers(self._properties.drain_timeout.total_seconds(), self._subscriptions)
+        await self._messenger.end_handlers(self._properties.drain_timeout.total_seconds(), self._subscriptions)
 
     async def count_unread(self) -> int:
         """Return the number of messages in the streams that are not stored here yet."""

@@ -246,14 +246,14 @@ class AccessRules:
         protected: ProtectedData | None = None,
     ) -> None:
         self.protected = protected or ProtectedData(CubeRules(), lambda cube: ())
-        self._given = tuple(own)
-        self._own = tuple(rule for rule in self._given if rule.has_role)
-        self._restricted = restricted
-        self._parts = parts
-        self._databases = databases
-        self._tables = tables
-        self._actuator = actuator_rules("/actuator", ()) if actuator is None else tuple(actuator)
-        self.table = (*self._own, *self._actuator, *_RELEASED_DEFAULTS)
+        self.given = tuple(own)
+        self.own = tuple(rule for rule in self.given if rule.has_role)
+        self.restricted = restricted
+        self.parts = parts
+        self.databases = databases
+        self.tables = tables
+        self.actuator = actuator_rules("/actuator", ()) if actuator is None else tuple(actuator)
+        self.table = (*self.own, *self.actuator, *_RELEASED_DEFAULTS)
 
     @cached_property
     def _by_first(self) -> dict[str | None, list[AccessRule]]:
@@ -284,13 +284,13 @@ class AccessRules:
 
     def with_cube_rules(self, rules: CubeRules, tables: Callable[[str], Collection[str]]) -> AccessRules:
         """Return the same rules for a node with cube rules. `tables` returns the analytic tables behind a cube."""
-        restricted = {*self._restricted, *filter(rules.restricts, rules.by_cube)}
-        return self._with(restricted=restricted, protected=ProtectedData(rules, tables, self._given))
+        restricted = {*self.restricted, *filter(rules.restricts, rules.by_cube)}
+        return self._with(restricted=restricted, protected=ProtectedData(rules, tables, self.given))
 
     def _with(self, **changes: Any) -> AccessRules:
-        current = {"parts": self._parts, "databases": self._databases, "tables": self._tables}
-        others = {"actuator": self._actuator, "restricted": self._restricted, "protected": self.protected}
-        return AccessRules(self._given, **{**current, **others, **changes})
+        current = {"parts": self.parts, "databases": self.databases, "tables": self.tables}
+        others = {"actuator": self.actuator, "restricted": self.restricted, "protected": self.protected}
+        return AccessRules(self.given, **{**current, **others, **changes})
 
     def needs(self, method: str, path: str) -> Needs:
         """Return the role that a request needs.
@@ -300,7 +300,7 @@ class AccessRules:
             path: the decoded path, or the template of a route: ``/cubes/{cube}/query``.
         """
         path = path.removesuffix("\n")  # a router ignores it
-        rule = self._first_rule(method, path)
+        rule = self.first_rule(method, path)
         needs: Needs
         if rule:
             needs = rule.needs
@@ -308,9 +308,10 @@ class AccessRules:
             needs = Role.READER
         else:
             needs = Role.WRITER
-        return _stricter(needs, self.restriction(method, path)) if self._own or self._restricted else needs
+        return _stricter(needs, self.restriction(method, path)) if self.own or self.restricted else needs
 
-    def _first_rule(self, method: str, path: str) -> AccessRule | None:
+    def first_rule(self, method: str, path: str) -> AccessRule | None:
+        """Return the first of all rules that matches a request."""
         return _find_first(self._by_first.get(path[1:].partition("/")[0], self._by_first[None]), method, path)
 
     def missing_groups(self, groups: Collection[str], method: str, path: str) -> frozenset[str]:
@@ -318,25 +319,25 @@ class AccessRules:
 
         Groups are required for the same paths as the role of a rule would be, such as all routes that read a cube.
         """
-        for wanted in self._list_groups(method, path):
+        for wanted in self.list_groups(method, path):
             if wanted.isdisjoint(groups):
                 return wanted
         return frozenset()
 
-    def _list_groups(self, method: str, path: str) -> tuple[frozenset[str], ...]:
+    def list_groups(self, method: str, path: str) -> tuple[frozenset[str], ...]:
         """Return the sets of groups that a request needs. Its sender must be in one group of each set."""
-        rules = self._list_deciding(self._given, method, path.removesuffix("\n"))
+        rules = self._list_deciding(self.given, method, path.removesuffix("\n"))
         return tuple(rule.groups for rule in rules if rule and rule.groups)
 
     def restriction(self, method: str, path: str) -> Needs:
         """Return the role that rules of the application require for the data of a request, `ANYONE` without any."""
-        if self._restricted and (within := _STORE.match(path)):
-            rule = self._own_rule(method, path)
+        if self.restricted and (within := _STORE.match(path)):
+            rule = self.own_rule(method, path)
             is_opened = rule is not None and rule.names(within["name"])  # not by `/**`
             if not is_opened and self._feeds_restricted(within["kind"], within["name"]):
                 return Role.ADMIN
         needs: Needs = ANYONE
-        for rule in filter(None, self._list_deciding(self._own, method, path)):
+        for rule in filter(None, self._list_deciding(self.own, method, path)):
             needs = _stricter(needs, rule.needs)
         return needs
 
@@ -372,29 +373,30 @@ class AccessRules:
         self, rules: Sequence[AccessRule], cube: str, method: str, path: str
     ) -> Iterator[AccessRule | None]:
         rule = _find_first(rules, method, path)
-        parts = self._parts(cube)
+        parts = self.parts(cube)
         yield rule
         if rule is None or not rule.names(cube):
             for part in parts:
                 yield _find_first(rules, method, path.replace(f"/cubes/{cube}", f"/cubes/{part}", 1))
         for name in (cube, *parts):
-            for database in self._databases(name):
+            for database in self.databases(name):
                 yield from _list_for_content(rules, "databases", database, _READ)
-            for table in self._tables(name):
+            for table in self.tables(name):
                 yield from _list_for_content(rules, "tables", table, _READ)
 
     def _feeds_restricted(self, kind: str, name: str) -> bool:
         """Return whether a database or keyed table has rows of a cube of which users may read only a part."""
-        if self._restricted and (kind, name) == ("databases", VIEWS_DATABASE):
+        if self.restricted and (kind, name) == ("databases", VIEWS_DATABASE):
             return True
-        read = self._databases if kind == "databases" else self._tables
-        return any(name in read(cube) for cube in self._restricted)
+        read = self.databases if kind == "databases" else self.tables
+        return any(name in read(cube) for cube in self.restricted)
 
-    def _own_rule(self, method: str, path: str) -> AccessRule | None:
-        return _find_first(self._own, method, path)
+    def own_rule(self, method: str, path: str) -> AccessRule | None:
+        """Return the first rule of the application that matches a request."""
+        return _find_first(self.own, method, path)
 
     def _own_needs(self, method: str, path: str) -> Needs:
-        rule = self._own_rule(method, path)
+        rule = self.own_rule(method, path)
         return rule.needs if rule else ANYONE
 
     def __repr__(self) -> str:

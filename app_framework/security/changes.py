@@ -137,7 +137,7 @@ def _list_requirements(author: Author, change: DataChange, rules: AccessRules) -
 
 def _describe_master(rules: AccessRules, groups: frozenset[str]) -> _Requirement:
     """Return what a change of master needs. Only rules that name it count, because wildcards are for scenarios."""
-    naming = [rule for rule in rules._given if _is_for_master(rule)]
+    naming = [rule for rule in rules.given if _is_for_master(rule)]
     needs = next((rule.needs for rule in naming if rule.has_role), ANYONE)
     wanted = naming[0].groups if naming else frozenset()
     return _Requirement(f"changing {_MASTER}", needs, wanted if wanted.isdisjoint(groups) else frozenset())
@@ -156,7 +156,7 @@ def list_unmet_branch_rules(principal: Principal | None, rules: AccessRules) -> 
     """
     groups = principal.groups if principal else frozenset()
     unmet = []
-    for place, rule in enumerate(rules._given):
+    for place, rule in enumerate(rules.given):
         lacks_role = rule.needs is not ANYONE and not (principal and principal.may(rule.needs))
         lacks_groups = bool(rule.groups) and rule.groups.isdisjoint(groups)
         if (lacks_role or lacks_groups) and rule.is_within("database", "branches"):

@@ -169,7 +169,7 @@ class Credentials(Authenticator):
         self._tokens = {self._digest(hash_token(token.token).encode()): _build_principal(token) for token in tokens}
         plain = [token for token in tokens if not is_token_hash(token.token)]
         self._scram_tokens = {ScramVerifier.of(token.token): _build_principal(token) for token in plain}
-        self._has_hashed_tokens = len(plain) < len(tokens)
+        self.has_hashed_tokens = len(plain) < len(tokens)
         self._scram_by_name = {token.name: not is_token_hash(token.token) for token in tokens}
         self._scram_by_name |= {name: user.scram is not None for name, user in self._users.items()}
         costs = [user.password.cost for user in self._users.values()] or [STRONG]
@@ -212,14 +212,14 @@ class Credentials(Authenticator):
         """Cancel waiting checks and stop the threads."""
         self._workers.shutdown(wait=True, cancel_futures=True)
 
-    def _offers_scram(self, name: str) -> bool:
+    def offers_scram(self, name: str) -> bool:
         """Return whether the secret of a user or token allows SCRAM. An unknown name is treated like a known one."""
         like = [*self._users] or [*self._scram_by_name]
         if name not in self._scram_by_name and like:
             name = like[self._number_of(name) % len(like)]
         return self._scram_by_name.get(name, False)
 
-    async def _authenticate_proof(self, name: str, proof: ScramProof) -> tuple[Principal, ScramVerifier]:
+    async def authenticate_proof(self, name: str, proof: ScramProof) -> tuple[Principal, ScramVerifier]:
         """Return the user or token whose secret a client has proved to know, and the verifier of that secret.
 
         Raises:

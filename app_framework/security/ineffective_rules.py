@@ -25,7 +25,7 @@ class Side(NamedTuple):
 
 def find_shadowed_rules(side: Side) -> Iterator[RuleProblem]:
     """Yield a problem for each rule that never decides, because an earlier one covers it and demands less."""
-    for rule in side.rules._given:
+    for rule in side.rules.given:
         if rule.only_restricts or _names_master(rule):
             continue
         for method in sorted(rule.methods) or _METHODS:
@@ -39,12 +39,12 @@ def find_shadowed_rules(side: Side) -> Iterator[RuleProblem]:
 
 def find_open_queries(rules: AccessRules) -> Iterator[RuleProblem]:
     """Yield a problem for each of the node's rules that restricts a cube's queries by GET, but not those by POST."""
-    for rule in list_restricting(rules._given):
+    for rule in list_restricting(rules.given):
         if rule.first_step != "cubes" or rule.only_restricts or rule.is_of_starter or "GET" not in rule.methods:
             continue
         cube = rule.path.removeprefix("/cubes").removeprefix("/").partition("/")[0].replace("*", _UNNAMED)
         path = f"/cubes/{cube}/query"
-        is_decided = any("POST" in other.methods and other.leads("POST", path) for other in rules._given)
+        is_decided = any("POST" in other.methods and other.leads("POST", path) for other in rules.given)
         if rule.leads("GET", path) and not is_decided and _demands_less(rules, rule, "POST", path):
             text = (
                 f"the access rule for {rule.path} protects no rows, because queries are also sent by POST. Add POST to"
@@ -75,7 +75,7 @@ def _is_left_open(rules: AccessRules, rule: AccessRule, route: RoutePattern) -> 
     if len(route.steps) <= len(steps) or not all(step in ("*", own) for step, own in pairs):
         return False
     path = "".join(f"/{_UNNAMED if '*' in step else step}" for step in route.steps)
-    below = [other for other in rules._given if other.path.startswith(f"{rule.path}/")]
+    below = [other for other in rules.given if other.path.startswith(f"{rule.path}/")]
     methods = route.methods or ("GET",)
     unruled = (method for method in methods if not any(other.leads(method, path) for other in below))
     return any(_demands_less(rules, rule, method, path) for method in unruled)
@@ -87,7 +87,7 @@ def _demands_less(rules: AccessRules, rule: AccessRule, method: str, path: str) 
 
 
 def _lacks_groups(rules: AccessRules, rule: AccessRule, method: str, path: str) -> bool:
-    return bool(rule.groups) and not any(groups <= rule.groups for groups in rules._list_groups(method, path))
+    return bool(rule.groups) and not any(groups <= rule.groups for groups in rules.list_groups(method, path))
 
 
 def _find_shadowing(side: Side, rule: AccessRule, method: str) -> AccessRule | None:

@@ -41,15 +41,15 @@ class _SelectedRules(AccessRules):
     """Some of the access rules of a node, with what these know about the sources of cubes."""
 
     def __init__(self, rules: AccessRules, own: Iterable[AccessRule], defaults: Iterable[AccessRule] = ()) -> None:
-        built_in = (*rules._actuator, *defaults)
-        super().__init__(own, built_in, rules._parts, rules._databases, rules._tables, rules._restricted)
+        built_in = (*rules.actuator, *defaults)
+        super().__init__(own, built_in, rules.parts, rules.databases, rules.tables, rules.restricted)
 
 
 class ApplicationRules(_SelectedRules):
     """The rules for the routes of the application: all but those with ``for: node``."""
 
     def __init__(self, rules: AccessRules) -> None:
-        super().__init__(rules, (rule for rule in rules._given if rule.owner != "node"))
+        super().__init__(rules, (rule for rule in rules.given if rule.owner != "node"))
 
 
 class ExplicitRules(ApplicationRules):
@@ -84,7 +84,7 @@ def _narrows(later: AccessRule, rule: AccessRule) -> bool:
 
 
 class _Requirements(NamedTuple):
-    """The results of `needs`, `restriction`, `_list_groups` and `is_published` for one request."""
+    """The results of `needs`, `restriction`, `list_groups` and `is_published` for one request."""
 
     needs: Needs
     restriction: Needs
@@ -120,10 +120,10 @@ class NodeRules(_SelectedRules):
         admin_paths: Iterable[str] = (),
         read_version: Callable[[], object] = lambda: None,
     ) -> None:
-        super().__init__(rules, list_node_rules(rules._given), defaults)
+        super().__init__(rules, list_node_rules(rules.given), defaults)
         self.built_in: AccessRules = _SelectedRules(self, ())
         self._is_for_node = is_for_node
-        self._read_version = read_version if self._given or self._restricted else lambda: None
+        self._read_version = read_version if self.given or self.restricted else lambda: None
         self._decide_once = lru_cache(REQUIREMENTS_CACHED)(self._decide)
         self._select_once = lru_cache(SELECTIONS_CACHED)(self._select)
         self._admin_rules = {path.rpartition("/")[2]: AccessRule(f"{path}/**", Role.ADMIN) for path in admin_paths}
@@ -145,10 +145,11 @@ class NodeRules(_SelectedRules):
 
     def list_meant_for_node(self) -> list[AccessRule]:
         """Return the rules that are meant for the node. All routes must be known."""
-        return [self._given[place] for place in sorted(self._places_for_node)]
+        return [self.given[place] for place in sorted(self._places_for_node)]
 
-    def _list_groups(self, method: str, path: str) -> tuple[frozenset[str], ...]:
-        return self._look_up(method, path).groups if self._given else ()
+    def list_groups(self, method: str, path: str) -> tuple[frozenset[str], ...]:
+        """Return the sets of groups that a request needs one of each of."""
+        return self._look_up(method, path).groups if self.given else ()
 
     def _look_up(self, method: str, path: str) -> _Requirements:
         decide = self._decide_once if len(path) <= REMEMBERED_PATH_MAX else self._decide
@@ -159,37 +160,37 @@ class NodeRules(_SelectedRules):
         opening = self._select_once(places)
         selections = [opening]
         steps = {None, path[1:].partition("/")[0], *DATA_AREAS}
-        for place, rule in enumerate(self._given):
+        for place, rule in enumerate(self.given):
             # Each gets a selection of its own, so that it hides no later rule.
             if place not in places and rule.first_step in steps and (rule.groups or rule.needs is not ANYONE):
                 selections.append(self._select_once(places | {place}))
         needs = reduce(_stricter, (rules.needs(method, path) for rules in selections))
         restriction = reduce(_stricter, (rules.restriction(method, path) for rules in selections))
-        groups = dict.fromkeys(wanted for rules in selections for wanted in rules._list_groups(method, path))
+        groups = dict.fromkeys(wanted for rules in selections for wanted in rules.list_groups(method, path))
         for step, closed in self._admin_rules.items():
             if closed.leads(method, path):
-                naming = (rule for rule in opening._own if rule.names(step) and rule.leads(method, path))
+                naming = (rule for rule in opening.own if rule.names(step) and rule.leads(method, path))
                 needs = _stricter(needs, next(naming, closed).needs)
-        return _Requirements(needs, restriction, tuple(groups), opening._own_rule(method, path) is not None)
+        return _Requirements(needs, restriction, tuple(groups), opening.own_rule(method, path) is not None)
 
     def _select(self, places: frozenset[int]) -> AccessRules:
-        return _SelectedRules(self, (self._given[place] for place in sorted(places)))
+        return _SelectedRules(self, (self.given[place] for place in sorted(places)))
 
     @cached_property
     def _places_for_node(self) -> frozenset[int]:
         """The places of the rules that are meant for the node."""
         return frozenset(
             place
-            for place, rule in enumerate(self._given)
+            for place, rule in enumerate(self.given)
             if not rule.only_restricts and (rule.owner == "node" or self._is_for_node(rule))
         )
 
     def _find_opening(self, method: str, path: str) -> frozenset[int]:
         """Return the places of the rules that can open a request."""
-        if method in READS or not self._own or self.built_in.needs(method, path) in _TO_READ:
+        if method in READS or not self.own or self.built_in.needs(method, path) in _TO_READ:
             return self._places_for_node
-        usual = self.built_in._first_rule(method, path)
-        return frozenset(place for place in self._places_for_node if self._opens_change(self._given[place], usual))
+        usual = self.built_in.first_rule(method, path)
+        return frozenset(place for place in self._places_for_node if self._opens_change(self.given[place], usual))
 
     def _opens_change(self, rule: AccessRule, usual: AccessRule | None) -> bool:
         """Return whether a rule can open a request that changes something.

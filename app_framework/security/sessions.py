@@ -50,11 +50,11 @@ class Sessions(ABC):
         return None
 
     @property
-    def _has_browser_login(self) -> bool:
+    def has_browser_login(self) -> bool:
         """Whether the login page offers any way to log in. Tokens and viewers have none."""
         return True
 
-    def _find_metadata(self, path: str) -> str:
+    def find_metadata(self, path: str) -> str:
         """Return the path of the document that names the identity provider for a path (RFC 9728), or ""."""
         return ""
 

@@ -85,11 +85,11 @@ class SqliteBackups(BackupSource):
 
     kind = SQLITE
     is_per_node = True
-    _is_private = True
+    is_private = True
 
     def __init__(self, database: str, file: ListedFile | None) -> None:
         self._database = database
-        self._is_unused = file is None
+        self.is_unused = file is None
         self.kind = choose_sql_kind(database)  # type: ignore[misc]  # each database has a kind of its own
         self._file = file
         self._inode = self._find_inode()

@@ -30,7 +30,7 @@ class SqlHealth(HealthIndicator):
             return Health.unknown(reason=str(error), system=system)
         except (SQLAlchemyError, OSError) as error:
             return Health.down(getattr(error, "orig", None) or error, system=system)
-        role = self._database._role
+        role = self._database.role
         section = self._database.settings.section
         if role.has_lost_primary:
             return Health.down(f"the server has become read-only. Let {section}.url lead to the primary", system=system)

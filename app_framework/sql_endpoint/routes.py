@@ -84,8 +84,8 @@ def sql_router(catalog: Callable[[], SqlCatalog]) -> APIRouter:
         finally:
             statements.close()
         response = await rows_response(rows, rows.count, media_type, "answer")
-        if rows._hints:
-            response.headers["X-Notices"] = json.dumps(rows._hints)
+        if rows.hints:
+            response.headers["X-Notices"] = json.dumps(rows.hints)
         return response
 
     return router
@@ -96,7 +96,7 @@ class _StatementResult(RowSet):
 
     def head(self) -> dict[str, object]:
         """Return the JSON document without its rows."""
-        return super().head() | ({"notices": self._hints} if self._hints else {})
+        return super().head() | ({"notices": self.hints} if self.hints else {})
 
 
 async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -> _StatementResult:
@@ -108,7 +108,7 @@ async def _run_statement(statements: CubeStatements, asked: Mapping[str, Any]) -
     statement = await statements.read(asked["sql"], given if any(given) else (), settings)
     rows = _build_row_set(await statement.run(values))
     rows.missing = statement.missing
-    rows._hints = statement.notices
+    rows.hints = statement.notices
     return rows
 
 

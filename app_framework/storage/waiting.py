@@ -13,6 +13,6 @@ class WaitingStorage(ABC):
     def waiting_reason(self) -> str:
         """The reason for waiting; empty if there is none."""
 
-    def _describe_loss(self) -> str:
+    def describe_loss(self) -> str:
         """Return the data whose only copy is missing or damaged, with a hint; empty without any."""
         return ""

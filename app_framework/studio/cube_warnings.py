@@ -192,7 +192,7 @@ def log_file_warnings(files: OpenedFiles, accepted_texts: Sequence[str]) -> None
 def list_local_cubes(manager: Manager) -> Mapping[str, Cube]:
     """Return the cubes over the tables of this node, with all their rows."""
     whole = manager.unrestricted()
-    cubes = {name: whole._find_local(name) or cube for name, cube in whole.cubes.items()}
+    cubes = {name: whole.find_local(name) or cube for name, cube in whole.cubes.items()}
     return {name: cube for name, cube in cubes.items() if isinstance(cube, Cube)}
 
 

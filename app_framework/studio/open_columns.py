@@ -28,7 +28,7 @@ def list_open_columns(manager: Manager, cube: str) -> list[dict[str, object]]:
 
     The script `pivot/own/summaries.js` lists the keys of a column.
     """
-    found = manager._find_local(cube) or manager.cube(cube)
+    found = manager.find_local(cube) or manager.cube(cube)
     return [*_describe_columns(found.model)] if isinstance(found, Cube) else []
 
 
@@ -42,7 +42,7 @@ def _describe_columns(model: CubeModel) -> Iterator[dict[str, object]]:
         for column in sorted(field.columns - hidden):
             if field.visible:
                 readers[column][name] = field
-            if level and field.is_plain and (field.visible or model._is_spare(level)):
+            if level and field.is_plain and (field.visible or model.is_spare(level)):
                 levels.setdefault(column, name)
                 if level.order.listed or level.order.key:
                     ordered.add(column)

@@ -101,7 +101,7 @@ class OpenedModel:
             for dimension in definition.dimensions
         }
         parts = list_owners(self._model.own).keys() - self._model.own.keys()
-        rejected = {rejection.reference: rejection for rejection in application._rejected}
+        rejected = {rejection.reference: rejection for rejection in application.rejected}
         rejected |= {
             reference: RejectedReference(reference, "you have removed it", True) for reference in self._model.removed
         }
@@ -280,7 +280,7 @@ class OpenedModel:
 
     def _describe_types(self, table: str) -> list[dict[str, object]]:
         """Return the inferred type of each column of a table, and the chosen one if there is one."""
-        study = self.application._study
+        study = self.application.study
         assert study is not None
         guessed = next(roles for roles in (study.guessed or study).roles if roles.profile.name == table)
         return [
@@ -349,12 +349,12 @@ async def _correct_types(model: _Model, corrections: Corrections, database: Data
         if given[table, column] is None and column not in getattr(database.tables.get(table), "columns", ()):
             raise CorrectionError(f"There is no column {table}.{column}.")
     types = {key: kind for key, kind in {**model.types, **given}.items() if kind is not None}
-    before = model.inferred._study
+    before = model.inferred.study
     assert before is not None
     study = await database.submit_job(
         lambda reader: correct_types(reader, database, before, types), INFERENCE_S_MAX
     ).wait()
-    return replace(model, inferred=replace(model.inferred, _study=study), types=types)
+    return replace(model, inferred=replace(model.inferred, study=study), types=types)
 
 
 async def _correct_structure(model: _Model, corrections: Corrections, running: Cube, keys: JoinKeys) -> _Model:
@@ -382,14 +382,14 @@ def build_model(model: _Model, database: Database) -> _Built:
         path: replace(field_settings, **model.settings.get(_identify(model, path), {}))
         for path, field_settings in list_fields(cube).items()
     }
-    if title := model.titles.get(cube._base or cube.name):
+    if title := model.titles.get(cube.base or cube.name):
         cube = replace(cube, caption=caption(title))
     return _Built(convert_fields(correct_cube(cube, fields), model.inferred, database), fields, own)
 
 
 def _identify(model: _Model, path: FieldPath) -> FieldPath:
     """Return the key of a field's settings. Another main table has other fields, and a join may move a level."""
-    return model.inferred.cube._base or model.inferred.cube.name, "level" if len(path) > 2 else path[0], path[-1]
+    return model.inferred.cube.base or model.inferred.cube.name, "level" if len(path) > 2 else path[0], path[-1]
 
 
 def _apply_settings(model: _Model, correction: Correction) -> _Model:

@@ -123,14 +123,14 @@ class StoredModel(OpenedModel):
     async def _restore_guesses(self, entries: Entries, manager: Manager) -> None:
         """Give columns their earlier uses, and the model the settings of fields that other main tables have."""
         inferred = self._model.inferred
-        study = inferred._study
+        study = inferred.study
         assert study is not None
         uses = {(key[1], key[2]): str(use) for key, use in entries.items() if key[0] == "use" and len(key) == 3}
         retained = retain_uses(study, uses)
         if retained.roles != study.roles:
             main_table = inferred.cube.definition.base
             inferred = await restructure(
-                self._database, replace(inferred, _study=retained), inferred.references, main_table
+                self._database, replace(inferred, study=retained), inferred.references, main_table
             )
         model = replace(self._model, inferred=inferred, titles=self._opened.titles)
         built = build_model(model, self._database)
@@ -240,8 +240,8 @@ class StoredModel(OpenedModel):
                 "sheets": [*first.sheets],
                 "file": first.path,
             }
-        assert inferred._study is not None
-        for table in (inferred._study.guessed or inferred._study).roles:
+        assert inferred.study is not None
+        for table in (inferred.study.guessed or inferred.study).roles:
             uses = list_uses(table, is_main=table.profile.name == inferred.cube.definition.base)
             entries |= {("use", table.profile.name, name): use for name, use in uses.items()}
         return entries

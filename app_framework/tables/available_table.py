@@ -320,7 +320,7 @@ class AvailableTables(ForwardingEngine):
         """Return the check for all changes that the copies have now."""
         name = database_of(record.name)
         id_ = self._databases.record(name).id
-        known = await self._databases._read_known(name, needs_all=needs_all)
+        known = await self._databases.read_known(name, needs_all=needs_all)
         return lambda now: all(map(_read_cursors(now.get(0, FeedPosition()).mark, id_)[1].covers, known))
 
     async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:

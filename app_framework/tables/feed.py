@@ -127,9 +127,9 @@ class KeyedTableFeed(FieldTableFeed):
 
     async def _await_end(self, *, needs_all: bool = True) -> None:
         """Wait until the table has all changes that are acknowledged now; see `TableEngine.find_end`."""
-        record = await self._tables._look_up(self.source.table)
+        record = await self._tables.look_up(self.source.table)
         await self._wait_until(lambda: self._table_id == record.id and not self._copying)
-        is_reached = await self._tables._engine_of(record).find_end(record, dict(self._committed), needs_all=needs_all)
+        is_reached = await self._tables.engine_of(record).find_end(record, dict(self._committed), needs_all=needs_all)
         await self._wait_until(lambda: not self._copying and is_reached(self._committed))
 
     async def _take(self, changes: Mapping[int, PartitionChanges]) -> None:

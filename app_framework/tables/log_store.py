@@ -37,7 +37,7 @@ class KeyedLogStore(LogStore):
     @property
     @override
     def is_alone(self) -> bool:
-        return not self._tables._nodes.is_in_cluster
+        return not self._tables.nodes.is_in_cluster
 
     @override
     async def has_log(self, table: str, *, is_certain: bool = True) -> bool:
@@ -73,12 +73,12 @@ class KeyedLogStore(LogStore):
     @override
     def count_copies(self, table: str) -> tuple[int, int]:
         record = self._tables.records.get(name_stored_log(table))
-        wanted = min(_SETTINGS.copies, len(self._tables._nodes.possible()))
+        wanted = min(_SETTINGS.copies, len(self._tables.nodes.possible()))
         return len(record.partitions[0].active) if record else 0, wanted
 
     @override
     def describe_copy(self, table: str) -> str:
-        return self._tables._owned.describe_position(name_stored_log(table))
+        return self._tables.owned.describe_position(name_stored_log(table))
 
     async def _run(self, table: str, operations: Sequence[Mapping[str, Any]]) -> Any:
         try:

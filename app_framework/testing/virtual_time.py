@@ -53,14 +53,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     _has_virtual_time = True  # read by `load_in_thread`
 
     def __init__(self) -> None:
-        self._now_s = 0.0
+        self.now_s = 0.0
         self._real_work = 0
         super().__init__(self._new_selector())
         self._clock_resolution = 1e-6  # small enough for timers, large enough for floats after a century
 
     def time(self) -> float:
         """Return the virtual seconds since the loop began."""
-        return self._now_s
+        return self.now_s
 
     @contextmanager
     def real_work(self) -> Iterator[None]:
@@ -84,7 +84,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             await super().shutdown_default_executor()
 
     def __repr__(self) -> str:
-        return f"<VirtualLoop at {self._now_s:g} s>"
+        return f"<VirtualLoop at {self.now_s:g} s>"
 
     def _returned(self, _: object) -> None:
         self._real_work -= 1
@@ -93,7 +93,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return _JumpingSelector(self)
 
     def _jump(self, seconds: float) -> None:
-        self._now_s = max(self._now_s + seconds, math.nextafter(self._now_s, math.inf))
+        self.now_s = max(self.now_s + seconds, math.nextafter(self.now_s, math.inf))
 
     def _stalled(self) -> StalledError:
         return StalledError(tuple(sorted(task.get_name() for task in asyncio.all_tasks(self))))

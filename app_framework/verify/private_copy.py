@@ -74,7 +74,7 @@ class PrivateCopy:
         def read(cursor: Cursor, view: DataView) -> tuple[dict[str, ArrowStream], ArrowStream]:
             # Of a cube that shows only some rows to a user, these are the rows.
             some = partial(_sample_rows, cursor, cube.model.joins.at(view.sources).sources, seed)
-            copied = [name for name, table in tables.items() if name != self._base.name and not table._engine]
+            copied = [name for name, table in tables.items() if name != self._base.name and not table.engine]
             others = {name: some(name, REFERENCED_MAX) for name in copied}
             first = some(self._base.name, rows_max, f"% {LATER} <> 0")
             return {self._base.name: first, **others}, some(self._base.name, rows_max // LATER, f"% {LATER} = 0")
@@ -94,7 +94,7 @@ class PrivateCopy:
         )
         self._database.commit([Insert(name, found) for name, found in rows.items()])
         # A sample of the rows must not decide anew which tables are calendars.
-        self.cube = Cube(replace(cube._models.get(), _roles=None), self._database)
+        self.cube = Cube(replace(cube.models.get(), roles=None), self._database)
         # The definition of a part also has what its user must not see, so no other model is built from it.
         self._definition = None if as_base(cube).is_part else cube.model.definition
         self._variants: dict[Variant, Cube | None] = {"same": self.cube}
@@ -156,8 +156,8 @@ def find_refused_measures(cube: Cube) -> dict[str, str]:
     for name in cube.model.measure_names:
         for measure in built_on([name], cube.model.measures):
             step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
-            if isinstance(step, Lookup) and step._engine:
-                refused[name] = f"the cube refuses its `lookup` in table {step.table!r} of engine {step._engine!r}"
+            if isinstance(step, Lookup) and step.engine:
+                refused[name] = f"the cube refuses its `lookup` in table {step.table!r} of engine {step.engine!r}"
     return refused
 
 

@@ -108,7 +108,7 @@ def prove(cube: Queryable, query: CubeQuery, coordinates: Mapping[str, object]) 
         DifferentNumberError: the result is wrong.
     """
     if isinstance(cube, Cube):
-        query = replace(define_aliases(cube.model, query), time_zone=query.time_zone or cube.model._time_zone or None)
+        query = replace(define_aliases(cube.model, query), time_zone=query.time_zone or cube.model.time_zone or None)
     if query.time_zone and OFFSET.search(json.dumps(query.to_dict(), default=str)):
         raise NoProofError("With a time zone, a proof needs filters with times of this zone, without an offset.")
     if query.fresh:  # first, because relative periods may depend on the new rows

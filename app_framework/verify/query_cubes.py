@@ -26,7 +26,7 @@ def definition_of(cube: QueryCube) -> CubeDefinition:
     Raises:
         NotVerifiedError: it has several applications, whose rows are different facts.
     """
-    if len(cube.applications) != 1 and cube._declared_whole:
+    if len(cube.applications) != 1 and cube.declared_whole:
         raise NotVerifiedError("it has several parts, and only a part can be compared with its rows")
     if len(cube.applications) != 1:
         raise NotVerifiedError("it has several applications")

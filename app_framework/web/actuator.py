@@ -180,7 +180,7 @@ def _remove_hidden_cubes(response: EndpointResponse, access: AccessCheck) -> End
 def _list_revealing_components(registry: EndpointRegistry) -> Collection[str]:
     """Return the paths of the health components whose details describe data."""
     endpoint = registry.endpoints[HEALTH]
-    return {"backgroundTasks", *endpoint._service.revealing} if isinstance(endpoint, HealthEndpoint) else {""}
+    return {"backgroundTasks", *endpoint.service.revealing} if isinstance(endpoint, HealthEndpoint) else {""}
 
 
 def _remove_hidden_details(report: Any, steps: Sequence[str], access: AccessCheck, hidden: Collection[str]) -> Any:

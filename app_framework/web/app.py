@@ -181,10 +181,10 @@ class WebApp:
         self.rule_checks: list[Callable[[], None]] = []
         self._context = context
         self._routes = tuple(routes)
-        self._owners = settings.owners or Owners(
+        self.owners = settings.owners or Owners(
             context, prefixes_of(routes), docs=docs, asset_folders=list_asset_folders(routes)
         )
-        self.settings = replace(settings, owners=self._owners)
+        self.settings = replace(settings, owners=self.owners)
         self._docs = docs
         self._telemetry = telemetry
 
@@ -198,7 +198,7 @@ class WebApp:
             self._context,
             [routes.router for routes in self._routes],
             self.settings,
-            self._owners,
+            self.owners,
             direct=[direct for routes in self._routes for direct in routes.direct],
             tags=dict(routes.tag for routes in self._routes if routes.tag),
             docs=self._docs,
@@ -215,7 +215,7 @@ class WebApp:
         from app_framework.web.exception_handlers import ExceptionHandlers
         from app_framework.web.serving.later_api import LaterApi
 
-        owners = self._owners
+        owners = self.owners
         own = owners.is_shared or owners.sources.outer or owners.sources.inner
         if own or self._telemetry or ExceptionHandlers(self._context).by_type:
             return self.api
@@ -229,18 +229,18 @@ class WebApp:
         """Every route with its handler, for ``/actuator/mappings``."""
         from app_framework.web.application.mappings import describe_routes
 
-        return list(describe_routes(self.api, self._owners, self.settings))
+        return list(describe_routes(self.api, self.owners, self.settings))
 
     def _check_routes(self) -> None:
         """Build the API, and log where the application and the node get in each other's way."""
         from app_framework.web.application.start_warnings import warn_of_unclear_access
 
         assert self.api is not None, "it has the routes of the node"
-        warn_of_unclear_access(self._owners, has_logins=self.settings.access_rules is not None)
+        warn_of_unclear_access(self.owners, has_logins=self.settings.access_rules is not None)
         if self.settings.create_transaction is not None:
             from app_framework.web.request_scope.mixed_sessions import warn_of_mixed_sessions
 
-            warn_of_mixed_sessions(self._context, [*self._owners.sources.routers, *self._owners.sources.at_root])
+            warn_of_mixed_sessions(self._context, [*self.owners.sources.routers, *self.owners.sources.at_root])
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -265,7 +265,7 @@ class RouterLifespans(Lifecycle):
 
     async def start(self) -> None:
         """Enter the lifespans in the order of the sources."""
-        owners = self.app._owners
+        owners = self.app.owners
         try:
             await self._start_sources()
         except BaseException:
@@ -281,7 +281,7 @@ class RouterLifespans(Lifecycle):
         await self._entered.aclose()
 
     async def _start_sources(self) -> None:
-        owners = self.app._owners
+        owners = self.app.owners
         sources = owners.sources
         if sources.has_routes:
             from app_framework.web.application.source_checks import check_served
@@ -297,7 +297,7 @@ class RouterLifespans(Lifecycle):
     async def _enter_lifespans(self) -> None:
         from app_framework.web.application.lifespans import Lifespans
 
-        owners = self.app._owners
+        owners = self.app.owners
         # The API is built when it is first used. Without routers, that is after the lifespans have added their mounts.
         api = self.app.api if owners.sources.routers else None
         lifespans = Lifespans(self._entered, owners.sources, api)

@@ -124,7 +124,7 @@ class _RunWithoutLifespan:
 
         def run() -> None:
             try:
-                context._run_in_new_loop(serve())
+                context.run_in_new_loop(serve())
             except BaseException as error:
                 if started.done():
                     raise

@@ -64,7 +64,7 @@ def repository(tmp_path: Path) -> BackupRepository:
 
 def write(repository: BackupRepository, by: Installation | None, day: float, database: str = "") -> Backup:
     """Make a backup; without an installation, as release 0.4 does."""
-    view = repository._open_for(by) if by else repository
+    view = repository.open_for(by) if by else repository
     with view.writing(*ITEM, incremental=True, now=START + day * DAY) as new:
         new.file.write_text("content")
         return view.finish(new, BackupContent({"id": database}, {"documents": 1}, is_incremental=True))
@@ -94,7 +94,7 @@ def test_a_new_installation_leaves_unlabelled_backups_alone(repository: BackupRe
 
 def test_nodes_of_two_releases_share_one_history(repository: BackupRepository, tmp_path: Path) -> None:
     made = [write(repository, by, day, "same") for day, by in enumerate([None, LOST, None, LOST])]
-    assert repository._select(choose_installation(repository, None).lineage).ids(*ITEM) == [each.id for each in made]
+    assert repository.select(choose_installation(repository, None).lineage).ids(*ITEM) == [each.id for each in made]
     manifest = json.loads((tmp_path / made[-1].path / "manifest.json").read_text())
     assert manifest.keys() == {"format", "base", "position", "facts", "size", "sha256", "by", "full"}  # those of 0.4
 
@@ -114,4 +114,4 @@ def test_a_restored_installation_replaces_only_a_source_that_has_ended(repositor
 def test_a_backup_with_a_damaged_label_can_be_chosen(repository: BackupRepository, tmp_path: Path, text: str) -> None:
     backup = write(repository, LOST, 0)
     (tmp_path / backup.path / "label.json").write_text(text)
-    assert repository._select(choose_installation(repository, None).lineage).find(*ITEM) == backup
+    assert repository.select(choose_installation(repository, None).lineage).find(*ITEM) == backup

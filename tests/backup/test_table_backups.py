@@ -118,7 +118,7 @@ def test_a_backup_without_all_partitions_is_refused(tmp_path: Path) -> None:
             await do(nodes.nodes["a"], "put", "k", value=1)
             await nodes.until(nodes.is_stable)
             await nodes.stop("c")
-            await nodes.until(lambda: "c" in nodes.nodes["a"]._nodes.silent())
+            await nodes.until(lambda: "c" in nodes.nodes["a"].nodes.silent())
             with pytest.raises(ServiceUnavailableError):
                 await backups_of(nodes, "a").write("tables", "entries", None, tmp_path / "x.db")
 

@@ -30,6 +30,4 @@ def open_shop(helper, name, *sales, rates=RATES, **more):
 
 def query_as(world, rule, measures, levels=(), **more):
     """Return the result for a user whose cube rule has a filter."""
-    return CubeResult(
-        world._wait(world.cube.readable(ReadablePart((rule,))).query(CubeQuery(measures, levels, **more)))
-    )
+    return CubeResult(world.wait(world.cube.readable(ReadablePart((rule,))).query(CubeQuery(measures, levels, **more))))

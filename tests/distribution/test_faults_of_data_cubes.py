@@ -108,14 +108,14 @@ class BadDay:
         """Let a data cube leave."""
         node = self.nodes[self.dice.choice(NODES)]
         if node.alive:
-            node._wait(node.distributed.stop_distribution())
+            node.wait(node.distributed.stop_distribution())
             self.left.add(node.name)
 
     def come(self) -> None:
         """Let a data cube take part."""
         node = self.nodes[self.dice.choice(NODES)]
         if node.alive:
-            node._wait(node.distributed.start_distribution())
+            node.wait(node.distributed.start_distribution())
 
     def trouble(self) -> None:
         """Make the network worse."""
@@ -199,7 +199,7 @@ class BadDay:
             if not node.alive:
                 node._node.start()
                 node.open()
-            node._wait(node.distributed.start_distribution())
+            node.wait(node.distributed.start_distribution())
         for region in REGIONS:
             for name in [name for name in NODES if region in self.now(name)][1:]:
                 self.remove(name, region)

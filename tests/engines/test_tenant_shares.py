@@ -83,7 +83,7 @@ def test_a_tenant_gets_half_of_the_connections_of_postgresql(database):
 
 def test_postgresql_stops_an_endless_result(database):
     def read(text):
-        with working_for(ALP), engine._begin_reading(lambda: None) as reading:
+        with working_for(ALP), engine.begin_reading(lambda: None) as reading:
             return reading.run(EngineQuery(text, {}), 20, "UTC")
 
     engine = open_engine(EngineSettings("w", database.address))

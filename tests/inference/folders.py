@@ -36,7 +36,7 @@ def write_files(folder: Path, files: dict[str, list[str]]) -> Path:
 def open_folder(folder: Path, settings: Sequence[str] = ()) -> Opened:
     opened = open_tables([str(folder)], read_settings(settings))
     opened.files.is_logged = False
-    tables = [replace(table, _load_listener=opened.files.receive_warnings) for table in opened.tables]
+    tables = [replace(table, load_listener=opened.files.receive_warnings) for table in opened.tables]
 
     async def inspect(database: Database) -> Opened:
         application = await infer_application(database, tables)

@@ -101,17 +101,17 @@ def test_a_scram_proof_needs_the_secret_and_not_its_hash():
     known = Credentials(users, tokens)
 
     async def main():
-        assert (await known._authenticate_proof("a", prove("a")))[0].name == "a"
-        assert (await known._authenticate_proof("a", prove(TOKEN)))[0].name == "ci"
+        assert (await known.authenticate_proof("a", prove("a")))[0].name == "a"
+        assert (await known.authenticate_proof("a", prove(TOKEN)))[0].name == "ci"
         for name, secret in [("a", "b"), ("nobody", "a"), ("old", hash_token("another"))]:
             with pytest.raises(UnauthenticatedError):
-                await known._authenticate_proof(name, prove(secret))
+                await known.authenticate_proof(name, prove(secret))
 
     try:
         asyncio.run(main())
     finally:
         known.close()
-    assert [known._offers_scram(name) for name in ("a", "ci", "old", "nobody")] == [True, True, False, True]
+    assert [known.offers_scram(name) for name in ("a", "ci", "old", "nobody")] == [True, True, False, True]
 
 
 @pytest.mark.parametrize(

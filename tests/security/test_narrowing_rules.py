@@ -16,9 +16,9 @@ def build(*rules, levels=("shop", "status", "buyer")):
     """Return the rules of the cube `whole` and of its `part`, which has some levels."""
     given = [CubeRuleProperties(cube=cube, groups=[group], **more) for cube, group, more in rules]
     built = CubeRules(rule.rule(position) for position, rule in enumerate(given))
-    built._add_whole("whole", ["part"])
-    built._add_part("part", "whole")
-    built._fit_to_part("part", lambda where: {name: body for name, body in where.items() if name in levels})
+    built.add_whole("whole", ["part"])
+    built.add_part("part", "whole")
+    built.fit_to_part("part", lambda where: {name: body for name, body in where.items() if name in levels})
     return built
 
 
@@ -81,7 +81,7 @@ def test_a_part_that_lacks_the_level_of_the_tenant_is_closed(log_in, of_whole, o
     given = ("whole", "customer", {"where": of_whole}), ("part", "customer", {"where": own})
     rules = build(*given, levels=("status", "buyer"))
     assert find_rows(rules, "part", log_in("customer")) == rows
-    ((_, in_whole),) = rules.part("whole", log_in("customer"))._of_parts
+    ((_, in_whole),) = rules.part("whole", log_in("customer")).of_parts
     assert (in_whole is None) == (rows is None)
 
 

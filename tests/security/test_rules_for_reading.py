@@ -55,7 +55,7 @@ def node(runner: ContextRunner) -> Iterator[ApplicationContext]:
 def apply_rules(node: ApplicationContext, *texts: str) -> NodeRules:
     """Return the rules that the node would have with other `security.access-rules`."""
     settings = SecurityProperties.model_validate({"access-rules": [*map(yaml.safe_load, texts)]})
-    own = AccessRules([each.rule() for each in settings.access_rules], node[WebApp].settings.access_rules._actuator)
+    own = AccessRules([each.rule() for each in settings.access_rules], node[WebApp].settings.access_rules.actuator)
     return NodeRules(own, lambda rule: rule.path not in ("/**", "/api/**"))
 
 

@@ -149,7 +149,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ask("CREATE TABLE orders (item)")
     happened.clear()
     yield
-    app._caller.close_if_idle()
+    app.caller.close_if_idle()
 
 
 def ask(statement: str = "SELECT item FROM orders") -> list[str]:

@@ -266,7 +266,7 @@ def over_two_nodes(tables: Tables, _spare_engines: EnginePool) -> Iterator[Calla
         async def answered(statement: str) -> pa.Table:
             return await (await reader.read(statement)).run()
 
-        yield lambda statement: world._wait(answered(statement))
+        yield lambda statement: world.wait(answered(statement))
         reader.close()
 
 

@@ -114,7 +114,7 @@ def test_a_node_that_dies_while_it_waits_for_a_response_leaves_nothing_behind(tm
             await nodes.stop("b")
             await asyncio.gather(*reading, return_exceptions=True)
             await do(a, "add", key, value=1)
-            assert (await value(a, key), len(a._owned._replicas["entries"]._waiting)) == (1, 0)
+            assert (await value(a, key), len(a.owned._replicas["entries"]._waiting)) == (1, 0)
 
     run_virtually(main)
 

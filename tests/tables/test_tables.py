@@ -135,7 +135,7 @@ def test_other_nodes_go_on_without_one_whose_disk_is_full(tmp_path: Path, monkey
             loop = asyncio.get_running_loop()
             await do(nodes.nodes["a"], "put", "k", value=0)
             await nodes.until(nodes.is_stable)
-            (full,) = (each.file for each in nodes.nodes["b"]._owned._replicas.values())
+            (full,) = (each.file for each in nodes.nodes["b"].owned._replicas.values())
 
             @contextmanager
             def full_disk() -> Iterator[None]:
@@ -258,7 +258,7 @@ async def owner_without_its_copy(nodes: Hive) -> str:
     await do(a, "put", key, value=1)
     nodes.is_electing = True
     nodes.network.split("ab", "c", silent=True)
-    replicas = a._owned._replicas["entries"]
+    replicas = a.owned._replicas["entries"]
     await nodes.until(lambda: not replicas.serves(record.partition_of(key)))  # the lease for reads is over
     return key
 

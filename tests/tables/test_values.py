@@ -125,7 +125,7 @@ def test_expired_entries_that_nobody_reads_are_removed(tmp_path: Path) -> None:
             await do(b, "expire", "k1", **{"expires-at": int(now_ms + 1e9)})
             await nodes.until(nodes.is_stable)
             assert (await a.keys("entries", everywhere=True))[0][0][0] == "k1"
-            file = nodes.nodes["a"]._owned._replicas["entries"].file
+            file = nodes.nodes["a"].owned._replicas["entries"].file
 
             def left() -> int:
                 with file.snapshot() as connection:
@@ -150,7 +150,7 @@ def test_a_refused_operation_removes_an_expired_entry_for_good(tmp_path: Path) -
             )
             assert isinstance(refused, dict)
             assert (refused["code"], refused["at"]) == ("NOT_FOUND", 1)
-            row = a._owned._replicas["entries"].file.read(0, "k")
+            row = a.owned._replicas["entries"].file.read(0, "k")
             assert row is not None
             assert (row.value, await value(a, "other")) == (None, 1)
 

@@ -119,11 +119,11 @@ async def list_contents(
     needs_key = request.scope[REQUEST_CONTEXT].principal is None
     key = (
         str(backups.provide_key())
-        if needs_key and any(source._is_private for source in backups.sources.values())
+        if needs_key and any(source.is_private for source in backups.sources.values())
         else ""
     )
     listed = [{"kind": kind, "name": name} for kind, name in contents]
-    deleted = await backups._list_deleted_ids()
+    deleted = await backups.list_deleted_ids()
     return json_response(
         {
             "contents": listed,
@@ -165,7 +165,7 @@ async def back_up(kind: OtherKind, name: str, request: Request, backups: Backups
     if (kind, backups.node) in backups.own_items and (forwarded := await _forward_to_node(name, request, backups)):
         return forwarded
     body = await _read_request(request)
-    if backups.find_source(kind, name)._is_private and request.scope[REQUEST_CONTEXT].principal is None:
+    if backups.find_source(kind, name).is_private and request.scope[REQUEST_CONTEXT].principal is None:
         require_proof(backups.provide_key(), body.proof)
     return await send_backup(backups, kind, name, body)
 
@@ -200,7 +200,7 @@ async def restore(
 
         async def work() -> dict[str, Any]:
             if replace:
-                return {"kind": kind, "name": name, "notes": await backups._replace_rows(kind, name, files, replace)}
+                return {"kind": kind, "name": name, "notes": await backups.replace_rows(kind, name, files, replace)}
             return {"kind": kind, "name": name, "notes": await backups.restore(kind, name, files, head.facts)}
 
         return await _respond(work(), stack)

@@ -94,7 +94,7 @@ class EnvEndpoint(Endpoint):
                 }
                 for setting in settings
             ]
-            for key, settings in sorted(self._environment._explain_all().items())
+            for key, settings in sorted(self._environment.explain_all().items())
         }
 
     def _one(self, key: str, shown: bool) -> dict[str, object]:
@@ -229,7 +229,7 @@ class HealthEndpoint(Endpoint):
         show_components: Show | None = None,
         roles: frozenset[str] = frozenset(),
     ) -> None:
-        self._service = service
+        self.service = service
         self._show_details = show_details
         self._show_components = show_components
         self._roles = roles
@@ -238,17 +238,17 @@ class HealthEndpoint(Endpoint):
         """Return the overall health, or that of ``{indicator}``, ``{group}`` or ``{group}/{indicator}``."""
         selector = (request.selector or "").strip("/")
         group, path = self._split(selector)
-        details, components = self._visible(request, self._service.group(group))
+        details, components = self._visible(request, self.service.group(group))
         if path and not components:
             raise UnknownNameError("health component", selector)
-        report = await self._service.check(path, group)
+        report = await self.service.check(path, group)
         if report is None:
-            raise UnknownNameError("health component", selector, (*self._service.groups, *self._service.names))
+            raise UnknownNameError("health component", selector, (*self.service.groups, *self.service.names))
         return EndpointResponse(_serialize_health(report, details, components), report.http_status)
 
     def _split(self, selector: str) -> tuple[str | None, str]:
         head, _, rest = selector.partition("/")
-        return (head, rest) if head in self._service.groups else (None, selector)
+        return (head, rest) if head in self.service.groups else (None, selector)
 
     def _visible(self, request: EndpointRequest, group: HealthGroup) -> tuple[bool, bool]:
         """Return whether this caller sees details, and whether components, of this group."""
@@ -323,7 +323,7 @@ class MetricsEndpoint(Endpoint):
         meter = self._metrics.find(request.selector)
         if meter is None:
             raise UnknownNameError("meter", request.selector, self._metrics.names)
-        await self._metrics._refresh(meter.name)
+        await self._metrics.refresh(meter.name)
         wanted = _parse_tags(request.query.get("tag", ()))
         samples = [sample for sample in meter.samples() if _has_tags(sample, wanted)]
         if not samples and wanted:
@@ -346,7 +346,7 @@ class PrometheusEndpoint(Endpoint):
     async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all meters in this format."""
         await import_in_thread("prometheus_client")
-        await self._metrics._refresh()
+        await self._metrics.refresh()
         text, media_type = self._metrics.prometheus_text()
         return EndpointResponse(text=text, media_type=media_type)
 

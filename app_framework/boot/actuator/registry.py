@@ -101,16 +101,16 @@ class EndpointRegistry:
     @property
     def exposed(self) -> tuple[Endpoint, ...]:
         """The endpoints that are exposed over HTTP, ordered by id."""
-        return tuple(self.endpoints[id] for id in sorted(self.endpoints) if self._is_exposed(id))  # noqa: A001
+        return tuple(self.endpoints[id] for id in sorted(self.endpoints) if self.is_exposed(id))  # noqa: A001
 
     @property
     def additional_paths(self) -> Mapping[str, tuple[str, str]]:
         """The paths outside of the base path: ``{"/livez": ("health", "liveness")}``."""
-        return self._additional_paths if self._is_exposed("health") else {}
+        return self._additional_paths if self.is_exposed("health") else {}
 
     def can_write(self, id: str) -> bool:  # noqa: A002
         """Return whether a POST request to this endpoint is allowed."""
-        return self._is_exposed(id) and self.endpoints[id].writable and self._access.of(id) is Access.UNRESTRICTED
+        return self.is_exposed(id) and self.endpoints[id].writable and self._access.of(id) is Access.UNRESTRICTED
 
     def links(self, base_url: str) -> EndpointResponse:
         """Return the page with links to all exposed endpoints.
@@ -159,14 +159,15 @@ class EndpointRegistry:
         return f"{self.base_path or '/'} [{ids}]" if ids else ""
 
     def _exposed(self, id: str) -> Endpoint:  # noqa: A002
-        if not self._is_exposed(id):
+        if not self.is_exposed(id):
             raise UnknownNameError("endpoint", id, (endpoint.id for endpoint in self.exposed))
         return self.endpoints[id]
 
-    def _is_exposed(self, id: str) -> bool:  # noqa: A002
+    def is_exposed(self, id: str) -> bool:  # noqa: A002
+        """Return whether an endpoint exists and takes requests."""
         return id in self.endpoints and self._exposure.exposes(id) and self._access.of(id) is not Access.NONE
 
-    def _find_obstacle(self, id: str) -> str:  # noqa: A002
+    def find_obstacle(self, id: str) -> str:  # noqa: A002
         """Return the change of a setting that an endpoint needs next, to be exposed and then to be writable."""
         if _names(self._exposure.exclude, id):
             return f"Remove `{id if id in self._exposure.exclude else '*'}` from `{_EXPOSURE}.exclude`."
@@ -176,7 +177,7 @@ class EndpointRegistry:
             key = "endpoints.access.max-permitted"
         else:
             key = f"endpoint.{id}.access" if id in self._access.by_id else "endpoints.access.default"
-        return f"Set `management.{key}` to `{Access.UNRESTRICTED if self._is_exposed(id) else Access.READ_ONLY}`."
+        return f"Set `management.{key}` to `{Access.UNRESTRICTED if self.is_exposed(id) else Access.READ_ONLY}`."
 
     def _masked(self, response: EndpointResponse) -> EndpointResponse:
         """Mask known secrets, as a safeguard for endpoints that do not do so themselves."""

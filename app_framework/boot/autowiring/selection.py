@@ -33,7 +33,7 @@ class ComponentChoice:
         Such a component is left out with a warning where it would stop the start, for example in a cycle.
         """
         parameter = self.parameter
-        is_exact = definition._fit(parameter.type) is Fit.EXACT and not parameter.is_indirect
+        is_exact = definition.fit(parameter.type) is Fit.EXACT and not parameter.is_indirect
         return self.items is not None or not (parameter.is_required or is_exact)
 
     def leave_out(self, definition: Definition, reason: str) -> None:
@@ -99,7 +99,7 @@ def is_value_type(hint: object) -> bool:
 
 def best_fitting(candidates: Sequence[Definition], wanted: object) -> list[Definition]:
     """Return the components that satisfy a type most closely."""
-    fits = [candidate._fit(wanted) for candidate in candidates]
+    fits = [candidate.fit(wanted) for candidate in candidates]
     return [candidate for candidate, fit in zip(candidates, fits, strict=True) if fit == max(fits)]
 
 
@@ -108,15 +108,13 @@ def _find_candidates(definitions: Definitions, parameter: Parameter, asker: Defi
         return [
             candidate for candidate in definitions.providing(parameter.type) if candidate.target is parameter.made_by
         ][:1]
-    found = [
-        candidate for candidate in definitions.providing(parameter.type) if candidate._has_labels(parameter.labels)
-    ]
+    found = [candidate for candidate in definitions.providing(parameter.type) if candidate.has_labels(parameter.labels)]
     if asker is not None:
         found = [candidate for candidate in found if candidate is not asker and not _is_made_by(candidate, asker)]
     if parameter.qualifier is not None and not parameter.is_many:
         found = [candidate for candidate in found if candidate.is_called(parameter.qualifier)]
     elif not parameter.is_required:
-        found = [candidate for candidate in found if not candidate._only_if_required]
+        found = [candidate for candidate in found if not candidate.only_if_required]
     if len(found) > 1 and 0 < len(others := _drop_providers(found)) < len(found):
         # Providers give way to other components, which often are beans that call them.
         names = {other.selector for other in others}
@@ -147,7 +145,7 @@ def _find_collections(definitions: Definitions, whole: Parameter, asker: Definit
     return [
         candidate
         for candidate in _find_candidates(definitions, whole, asker)
-        if (fit := candidate._fit(whole.type)) is Fit.EXACT
+        if (fit := candidate.fit(whole.type)) is Fit.EXACT
         or (fit is Fit.DERIVED and not (candidate.owner and isinstance(candidate.provides, type)))
         or candidate.is_called(whole.qualifier or whole.name)
     ]
@@ -157,7 +155,7 @@ def _select_many(parameter: Parameter, items: list[Definition], collections: lis
     """Return all items, or one bean that is the whole collection."""
     whole = parameter.whole
     assert whole is not None
-    is_exact = any(collection._fit(whole.type) is Fit.EXACT for collection in collections)
+    is_exact = any(collection.fit(whole.type) is Fit.EXACT for collection in collections)
     is_called = any(collection.is_called(parameter.name) for collection in collections)
     if collections and (
         not items

@@ -268,7 +268,7 @@ def assemble(
     for definition in builtin:
         assembly.definitions.add(definition)
     context = ConditionContext(environment, assembly.definitions, hidden_modules, assembly.late_ones)
-    context._conditional = assembly.conditional
+    context.conditional = assembly.conditional
     for source in _read(sources, auto_configurations, assembly):
         _note_declarations(source, assembly)
         _decide_source(source, assembly, context)
@@ -310,7 +310,7 @@ def _define_stand_ins(assembly: Assembly) -> None:
         if path and parameter.is_required and not assembly.definitions.providing(parameter.type):
             (candidate,) = read_sources([resolve_name(path)], (), assembly.warnings)
             assert isinstance(candidate, Candidate)
-            add_under_free_name(replace(candidate.definition, _only_if_required=True), assembly.definitions)
+            add_under_free_name(replace(candidate.definition, only_if_required=True), assembly.definitions)
 
 
 def _find_companions(assembly: Assembly, known: Iterable[AutoConfiguration]) -> list[AutoConfiguration]:
@@ -605,7 +605,7 @@ def _override(assembly: Assembly, overrides: Mapping[Any, object]) -> None:
             replaced = assembly.definitions.providing(wanted)
             if not isinstance(unwrap(wanted)[0], type):  # `Repository[User]` leaves other repositories as they are
                 replaced = best_fitting(replaced, wanted)
-                replaced = [definition for definition in replaced if definition._fit(wanted) is not Fit.OPEN]
+                replaced = [definition for definition in replaced if definition.fit(wanted) is not Fit.OPEN]
         if not replaced and isinstance(wanted, str):
             raise UnknownOverrideError(wanted, assembly.definitions)
         if not replaced:

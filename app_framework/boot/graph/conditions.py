@@ -61,7 +61,7 @@ class ConditionContext:
         self._definitions = definitions
         self._hidden_modules = hidden_modules
         self._late = late
-        self._conditional: list[tuple[Definition, tuple[Condition, ...]]] = []  # see `Assembly.conditional`
+        self.conditional: list[tuple[Definition, tuple[Condition, ...]]] = []  # see `Assembly.conditional`
 
     @property
     def definitions(self) -> tuple[Definition, ...]:
@@ -148,7 +148,7 @@ def on_property(name: str, equals: object = None, *, match_if_missing: bool = Fa
         environment = context.environment
         remedy = f"set {name} to {'true' if equals is None else equals}"
         if not environment.contains(name):
-            if equals is None and not environment._takes_true(name):
+            if equals is None and not environment.takes_true(name):
                 remedy = f"configure {name}"
             enough = ", which is enough" if match_if_missing else ""
             return Outcome(match_if_missing, f"did not find the property{enough}", remedy=remedy)

@@ -71,7 +71,7 @@ def read_container(container: Any, component: Definition) -> tuple[ContainerDefi
                 qualifier=path[-1],
                 labels=labels,
                 is_optional=is_optional,
-                _only_if_required=is_value_type(provides) or is_collection(provides) or any(map(_is_unset, needed)),
+                only_if_required=is_value_type(provides) or is_collection(provides) or any(map(_is_unset, needed)),
                 container=component.name,
                 path=path,
                 is_shared=isinstance(provider, _SHARED),

@@ -64,10 +64,10 @@ def inspect_application(
     profiles = [condition.expression for _, condition in conditions if isinstance(condition, ProfileCondition)]
     assembly.warnings += check_exclusions(sources)
     if home is None:
-        environment._check_unread(texts, None, ())
+        environment.check_unread(texts, None, ())
         return
     files = list_searched_files(home, sources, (starter.target for starter in starters), assembly.warnings)
-    environment._check_unread(texts, profiles, list_package_folders(home, files))
+    environment.check_unread(texts, profiles, list_package_folders(home, files))
     assembly.warnings += find_unreached(home, sources, definitions, files)
     check_unbound_settings(files, environment)
 

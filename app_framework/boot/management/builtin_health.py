@@ -58,16 +58,16 @@ class DiskSpaceHealth(HealthIndicator):
     """
 
     def __init__(self, path: Path, free_min: int = DISK_FREE_MIN) -> None:
-        self._folders = {path.absolute()}
+        self.folders = {path.absolute()}
         self._free_min = free_min
 
     def watch(self, folder: Path) -> None:
         """Add the disk of another folder."""
-        self._folders = {*self._folders, folder.absolute()}
+        self.folders = {*self.folders, folder.absolute()}
 
     def health(self) -> Health:
         """Return the disk with the least free space. This may block on a network disk."""
-        usages = self._measure()
+        usages = self.measure()
         path, usage = min(usages.items(), key=lambda item: item[1].free)
         details: dict[str, object] = {
             "total": usage.total,
@@ -80,8 +80,9 @@ class DiskSpaceHealth(HealthIndicator):
             return Health.up(**details)
         return Health.down(f"the disk of {path} is full; free up some space", **details)
 
-    def _measure(self) -> dict[str, shutil._ntuple_diskusage]:
-        return {str(folder): shutil.disk_usage(nearest_existing(folder)) for folder in sorted(self._folders)}
+    def measure(self) -> dict[str, shutil._ntuple_diskusage]:
+        """Return the use of the disk of each folder."""
+        return {str(folder): shutil.disk_usage(nearest_existing(folder)) for folder in sorted(self.folders)}
 
 
 def _joined(reasons: dict[str, str]) -> str:

@@ -24,7 +24,7 @@ def add_health_metrics(metrics: Metrics, health: HealthService) -> None:
 
     about = "1 for the status that a component has, 0 for the others."
     for name in health.names:
-        metrics._before_reading("health.", partial(check, name))
+        metrics.before_reading("health.", partial(check, name))
         for status in Status:
             metrics.gauge(
                 "health.status", partial(read, name, status), about, labels={"component": name, "status": status}
@@ -40,11 +40,11 @@ def add_disk_metrics(metrics: Metrics, disks: DiskSpaceHealth) -> None:
             metrics.gauge(name, partial(sizes.get, (name, path)), about, labels={"path": path}, unit="bytes")
 
     async def measure() -> None:
-        for path, usage in (await asyncio.to_thread(disks._measure)).items():
+        for path, usage in (await asyncio.to_thread(disks.measure)).items():
             sizes["disk.free", path] = usage.free
             sizes["disk.total", path] = usage.total
             add_gauges(path)
 
-    for folder in disks._folders:
+    for folder in disks.folders:
         add_gauges(str(folder))
-    metrics._before_reading("disk.", measure)
+    metrics.before_reading("disk.", measure)

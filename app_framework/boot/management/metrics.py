@@ -135,11 +135,11 @@ class Metrics:
         others = [family for family in REGISTRY.collect() if taken.isdisjoint(_list_names(family))]
         return generate_latest(_Collector(lambda: [*own, *others])).decode(), CONTENT_TYPE_LATEST
 
-    def _before_reading(self, prefix: str, measure: Callable[[], Awaitable[None]]) -> None:
+    def before_reading(self, prefix: str, measure: Callable[[], Awaitable[None]]) -> None:
         """Call `measure` before an endpoint reads gauges with a prefix. Gauges themselves must not block."""
         self._refreshes.append(_Refresh(_fold_name(prefix), measure))
 
-    async def _refresh(self, name: str | None = None) -> None:
+    async def refresh(self, name: str | None = None) -> None:
         """Take the measurements for one meter, or for all."""
         if tasks := [
             refresh.start() for refresh in self._refreshes if not name or _fold_name(name).startswith(refresh.prefix)

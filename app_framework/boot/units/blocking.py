@@ -46,24 +46,24 @@ class OpenApplication:
     """
 
     def __init__(self, options: RunOptions) -> None:
-        self._context = context = OpenContext(options)
+        self.context = context = OpenContext(options)
         self._pid = os.getpid()
         opened: concurrent.futures.Future[None] = concurrent.futures.Future()
 
         def serve() -> None:
             try:
-                context._run_in_new_loop(context.serve(partial(opened.set_result, None)))
+                context.run_in_new_loop(context.serve(partial(opened.set_result, None)))
             except BaseException as error:
                 if opened.done():
                     raise
                 opened.set_exception(error)
 
-        self._thread = DaemonThread(serve, f"application {options.name}", context.request_stop)
+        self.thread = DaemonThread(serve, f"application {options.name}", context.request_stop)
         with _explaining(context, Exception):
             context.prepare()  # in this thread, which may be importing the modules that it needs
             if options.environ is os.environ:
                 context.environment.export_file_variables()
-            self._thread.start()
+            self.thread.start()
             opened.result()
         _open.append(self)
         if (signals := sys.modules.get("celery.signals")) is not None:  # its forked workers skip all exit hooks
@@ -81,8 +81,8 @@ class OpenApplication:
             NodeOnlyError: when it needs a component that only a running node has.
         """
         self._require_open()
-        with _explaining(self._context, *_COMPONENT_ERRORS):
-            return self._context.get(wanted, name)
+        with _explaining(self.context, *_COMPONENT_ERRORS):
+            return self.context.get(wanted, name)
 
     @overload
     def run(self, function: Callable[..., Awaitable[T]], /, *args: Any, **kwargs: Any) -> T: ...
@@ -91,13 +91,13 @@ class OpenApplication:
     def run(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Call a function as one unit of work, with its `Autowired` parameters, and return after the commit."""
         self._require_open()
-        return run_blocking(self._context, UnitFunction.of(function), args, kwargs)
+        return run_blocking(self.context, UnitFunction.of(function), args, kwargs)
 
     def close(self) -> None:
         """Let running units finish, and close the components. A forked process leaves those of its parent alone."""
         if self._pid == os.getpid():
-            self._context.request_stop()
-            self._thread.join()
+            self.context.request_stop()
+            self.thread.join()
             with contextlib.suppress(ValueError):
                 _open.remove(self)
 
@@ -108,10 +108,10 @@ class OpenApplication:
         self.close()
 
     def __repr__(self) -> str:
-        return f"<OpenApplication {self._context.application_name!r}>"
+        return f"<OpenApplication {self.context.application_name!r}>"
 
     def _require_open(self) -> None:
-        if self._pid != os.getpid() or not self._thread.is_alive():
+        if self._pid != os.getpid() or not self.thread.is_alive():
             raise FrameworkError("the application is closed, or was opened before a fork. Open it again")
 
 

@@ -59,7 +59,7 @@ class UnitCaller:
         if self._lock.acquire(blocking=False):
             try:
                 opened = self._opened
-                if opened is not None and not self._calls and threading.current_thread() is not opened._thread:
+                if opened is not None and not self._calls and threading.current_thread() is not opened.thread:
                     opened.close()
                     self._opened = None
             finally:
@@ -72,7 +72,7 @@ class UnitCaller:
             running = self._registry.list_contexts()
             if not running:
                 self._opened = self._open_like_parent() or self._open_one()
-                running = [self._opened._context]
+                running = [self._opened.context]
             self._calls += 1
         try:
             yield running[-1]

@@ -50,9 +50,9 @@ def _create(
         # Only a majority knows what everything is. Single things can still be rescued without it.
         listed = client.get_json("/backups?consistency=stale" if names else "/backups")
         if own := listed.get("installation"):  # nodes up to 0.4 have none
-            repository = repository._open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
+            repository = repository.open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
         contents = [(item["kind"], item["name"]) for item in listed["contents"]]
-        repository._contents = [item for item in contents if item[0] in SHARED or ("nodes", item[1]) not in contents]
+        repository.contents = [item for item in contents if item[0] in SHARED or ("nodes", item[1]) not in contents]
         wanted = [] if names else contents
         for name in names:
             wanted += (found := of_name(contents, name))
@@ -165,7 +165,7 @@ def _split_by_installation(
 
     found = [choose_installation(repository, wanted)] if wanted else list_installations(repository)
     found = [installation for installation in found if installation.has_backups(None, until)] or found
-    return {installation.id: repository._select([installation.id]) for installation in found}
+    return {installation.id: repository.select([installation.id]) for installation in found}
 
 
 def _check_newest(repository: BackupRepository, until: datetime | None) -> int:

@@ -44,7 +44,7 @@ def _pass_on(client: Client, line: bytes) -> bytes:
     headers = {"Content-Type": "application/json"}
     with suppress(ValueError, RecursionError):  # the node says what is wrong
         headers |= routing_headers(json.loads(line))
-    response = client._send_in_thread(Request("POST", "/mcp", line, headers, is_retryable=True), client.timeout_s)
+    response = client.send_in_thread(Request("POST", "/mcp", line, headers, is_retryable=True), client.timeout_s)
     if not response.is_success and not response.content.startswith(b'{"jsonrpc"'):
         raise error_of(response)
     return response.content

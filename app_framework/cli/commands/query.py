@@ -245,7 +245,7 @@ def _print_sql_result(
     request = {"sql": sql} | ({} if time_zone is None else {"time-zone": time_zone})
     with cluster_call(), connection.client() as client, progress("Waiting for the answer"):
         allowed = {"partial": True} if partial else {}
-        body, note = client._query("/sql", {**request, **allowed}, MEDIA_TYPES.get(output), timeout)
+        body, note = client.query("/sql", {**request, **allowed}, MEDIA_TYPES.get(output), timeout)
     if output == "table":
         from app_framework.client import Rows
 
@@ -292,7 +292,7 @@ def _follow(cube: Cube, query: dict[str, Any]) -> None:
 def _say_remarks(answer: Answer) -> None:
     for period in answer.periods:
         say("{relative}: {from} to {to}".format_map(period))
-    for remark in answer._list_remarks():
+    for remark in answer.list_remarks():
         say(remark)
 
 

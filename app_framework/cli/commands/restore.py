@@ -130,7 +130,7 @@ def _choose_backups(
         chosen = choose_installation(repository, installation, items=items, until=until, find_running=find_running)
     except UnclearInstallationError as error:
         raise CommandError(error.description, error.action) from None
-    return repository._select(chosen.lineage)
+    return repository.select(chosen.lineage)
 
 
 def _restore(

@@ -96,4 +96,4 @@ class CubeAccess(Access):
 class CubeClient(Protocol):
     """A `Client`, as the constructors of its cubes see it."""
 
-    _cube_access: CubeAccess
+    cube_access: CubeAccess

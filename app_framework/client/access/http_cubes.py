@@ -53,7 +53,7 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def query(self, cube: str, query: Document, /) -> Answer:
         """Send a query."""
-        return Answer._of_response(self._post(cube, "query", query, choose_media_type())[0])
+        return Answer.of_response(self._post(cube, "query", query, choose_media_type())[0])
 
     @over_http
     def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
@@ -71,7 +71,7 @@ class HttpCubeAccess(CubeAccess):
     @over_http
     def drillthrough(self, cube: str, cell: Document, /) -> CellRows:
         """Send a drillthrough."""
-        return CellRows._of_response(self._post(cube, "drillthrough", cell, choose_media_type())[0])
+        return CellRows.of_response(self._post(cube, "drillthrough", cell, choose_media_type())[0])
 
     @over_http
     def export(self, cube: str, endpoint: str, query: Document, accept: str | None, /) -> tuple[bytes, str]:
@@ -139,7 +139,7 @@ class HttpCubeAccess(CubeAccess):
     def _post(self, cube: str, endpoint: str, query: Document, accept: str | None) -> tuple[bytes, str]:
         if endpoint in ("query", "explain", "drillthrough"):
             query = self._written.require(cube, query)
-        return self._client._query(f"{_build_path(cube)}/{endpoint}", query, accept, self._find_time_limit_s(query))
+        return self._client.query(f"{_build_path(cube)}/{endpoint}", query, accept, self._find_time_limit_s(query))
 
     def _find_time_limit_s(self, query: Document) -> float:
         """Return the seconds to wait for a response: those of the client, or more if the query has more time."""

@@ -76,7 +76,7 @@ class AnswerStream:
             from websockets.exceptions import ConnectionClosed
         except ModuleNotFoundError:
             raise MissingLibraryError("websockets", "continuous queries") from None
-        socket = await self._client._failover.try_nodes(Request("GET", self._path), self._connected)
+        socket = await self._client.failover.try_nodes(Request("GET", self._path), self._connected)
         try:
             await socket.send(json.dumps({"type": "register", "id": _ID, "query": self._query}, default=plain))
             yield ""

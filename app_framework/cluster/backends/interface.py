@@ -54,7 +54,7 @@ class ClusterBackend(ABC):
         assert self._messenger is not None, "the cluster backend was not entered"
         return self._messenger
 
-    def _list_server_errors(self) -> list[str]:
+    def list_server_errors(self) -> list[str]:
         """Return the errors that NATS servers have recently sent to this connection."""
         return [] if self._messenger is None else list_server_errors(self._messenger.bus)
 

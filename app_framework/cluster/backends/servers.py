@@ -179,7 +179,7 @@ class ServerSet:
         gone = {route for route, since_s in self._unlisted_since_s.items() if now_s >= since_s + ROUTE_RETAINED_S}
         for server in (server for server in self._servers.values() if server.settings.jetstream):  # see `reload`
             with contextlib.suppress(OSError):  # the disk is full; the next call tries again
-                server._dial_only(configured - gone)
+                server.dial_only(configured - gone)
 
     async def stop(self, slot: str) -> None:
         """Stop the server in a slot, if there is one."""

@@ -77,7 +77,8 @@ class ClusterSection(StudioSection):
         view = self._find().view()
         return [StudioItem(view.cluster_id or "Cluster", PAGE, verdict(view, list_lost_copies(self._find())).summary)]
 
-    def _list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
+    def list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
+        """Return the URLs of the other nodes by name, if the user may see the cluster."""
         if not access.may("GET", "/api/cluster"):
             return {}
         view = self._find().view()

@@ -132,7 +132,7 @@ class RegistryStore:
 
         Returns False if the registry was read again and the change has to be retried.
         """
-        update = self.store._renew if is_renewal else self.store.update
+        update = self.store.renew if is_renewal else self.store.update
         try:
             new = await update(KEY, changed.as_bytes(), revision)
         except (StoreMovedError, UnknownOutcomeError):

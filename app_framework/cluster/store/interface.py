@@ -88,7 +88,7 @@ class ConsensusStore(Protocol):
         """
         return await self._write("delete", key, None, revision, op_id)
 
-    async def _renew(self, key: str, value: bytes, revision: int) -> int:
+    async def renew(self, key: str, value: bytes, revision: int) -> int:
         """Update an entry with a value that does no harm if it is written after the call has failed."""
         return await self.update(key, value, revision)
 

@@ -274,7 +274,7 @@ class JetStreamConsensusStore(ConsensusStore):
     # -- writing -------------------------------------------------------------------------------------------------------
 
     @override
-    async def _renew(self, key: str, value: bytes, revision: int) -> int:
+    async def renew(self, key: str, value: bytes, revision: int) -> int:
         # It needs no sentinel before it, which would double the writes of an idle cluster.
         return await self._write("renew", key, check_value(key, value), revision, "")
 

@@ -58,7 +58,7 @@ class CommitListener:
         self._changed = threading.Condition()
         self._news: dict[str, CommitNews] = {}
         self._waiter: tuple[asyncio.AbstractEventLoop, asyncio.Event] | None = None
-        self._closed = False
+        self.closed = False
 
     def take(self, timeout_s: float | None = 0.0) -> tuple[CommitNews, ...]:
         """Return the commits since the last call, combined for each branch. After closing there are none.
@@ -67,14 +67,14 @@ class CommitListener:
             timeout_s: the time to wait for the first commit; None for no limit.
         """
         with self._changed:
-            self._changed.wait_for(lambda: self._news or self._closed, timeout_s)
+            self._changed.wait_for(lambda: self._news or self.closed, timeout_s)
             return self._taken()
 
     async def wait(self) -> tuple[CommitNews, ...]:
         """Wait for a commit, and return those since the last call. After closing there are none."""
         arrived = asyncio.Event()
         with self._changed:
-            if self._news or self._closed:
+            if self._news or self.closed:
                 return self._taken()
             self._waiter = (asyncio.get_running_loop(), arrived)
         try:
@@ -96,7 +96,7 @@ class CommitListener:
         """Stop listening. A waiting thread or task receives nothing."""
         self._feed.leave(self)
         with self._changed:
-            self._closed = True
+            self.closed = True
             self._news.clear()
             self._wake()
 
@@ -119,7 +119,7 @@ class CommitListener:
         self.close()
 
     def __repr__(self) -> str:
-        return f"<CommitListener {'closed' if self._closed else f'{len(self._news)} untold'}>"
+        return f"<CommitListener {'closed' if self.closed else f'{len(self._news)} untold'}>"
 
 
 class CommitFeed:

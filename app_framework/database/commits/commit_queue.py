@@ -87,7 +87,7 @@ class CommitQueue(QueryPool):
     def _enqueue(self, job: Callable[[Cursor], T], timeout_s: float, request: CommitRequest | None) -> PendingResult[T]:
         pending: PendingResult[T] = PendingResult(timeout_s)
         pending.future = Future()
-        pending._timed_out = CommitTimeoutError
+        pending.timed_out = CommitTimeoutError
         pending.future.add_done_callback(lambda _: self._release(pending))
         with self._lock:
             self._admit(pending)
@@ -135,7 +135,7 @@ class CommitQueue(QueryPool):
 
         def check_wanted() -> None:
             for entry in group:
-                if not entry.pending._is_wanted:
+                if not entry.pending.is_wanted:
                     raise self._stopped(entry.pending)
 
         requests = [entry.request for entry in group if entry.request is not None]

@@ -88,7 +88,7 @@ class ReferenceCheck:
         unknown = [column for column in columns if column not in schema.columns]
         for column in unknown:
             near = near_matches(column, schema.columns)
-            self._add(path, "UNKNOWN_COLUMN", f"{schema._explain_absence(column)}.", near, column)
+            self._add(path, "UNKNOWN_COLUMN", f"{schema.explain_absence(column)}.", near, column)
         return not unknown
 
     def _compare_types(self, reference: Reference, path: tuple[str | int, ...]) -> None:

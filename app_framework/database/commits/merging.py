@@ -77,7 +77,7 @@ class ChangeMerger(Generic[Other]):
     def _is_small(self, change: object) -> bool:
         """Return whether a change is quick, and concerns each row by itself. A hand-written condition may not."""
         if isinstance(change, Delete):
-            return change.condition._where is not None and len(change.condition.parameters) <= PARAMETERS_MAX
+            return change.condition.where is not None and len(change.condition.parameters) <= PARAMETERS_MAX
         return isinstance(change, CheckedRows) and not change.insert.texts
 
     def _apply_run(self, changes: Sequence[CheckedRows | Delete]) -> list[int]:
@@ -222,7 +222,7 @@ def _merge_deletes(table: TableSchema, conditions: Sequence[Condition]) -> Merge
             others.append(condition)
     if keys:
         others.append(with_keys(table, keys))
-    columns = tuple(sorted({name for condition in conditions for name in condition._where or ()}))
+    columns = tuple(sorted({name for condition in conditions for name in condition.where or ()}))
     if len(others) == 1:
         return MergedDelete(table.name, others[0], columns)
     sql = " OR ".join(f"({condition.sql})" for condition in others) or "false"

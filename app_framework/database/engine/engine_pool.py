@@ -70,7 +70,7 @@ def take_spare_engine(
 
 def _has_small_sources(tables: Sequence[Table]) -> bool:
     sources = [table.source for table in tables if table.source is not None]
-    if any(source.is_remote or source._is_lake for source in sources):
+    if any(source.is_remote or source.is_lake for source in sources):
         return False
     try:
         paths = [path for source in sources for path in source.resolve()]
@@ -153,11 +153,11 @@ class RecycledEngine(Engine):
     """One use of an engine, with a database and sessions of its own."""
 
     def __init__(self, spare: EnginePool, engine: Engine, copies: Path | None) -> None:
-        root = engine._root.cursor()
+        root = engine.root.cursor()
         super().__init__(MEMORY, threads=engine.threads, memory_limit=engine.memory_limit, root=root, copies=copies)
         assert engine.copies is not None
         self._folder = engine.copies
-        self._statements = engine._statements
+        self.statements = engine.statements
         self._spare = spare
         self._engine: Engine | None = engine
         self._sealed = self._is_reusable = True

@@ -16,7 +16,7 @@ class StandInError(UserError):
 
     def __init__(self, table: TableSchema) -> None:
         super().__init__(
-            f"the query needs rows of table {table.name!r}, which is in engine {table._engine!r}. Only the cells,"
+            f"the query needs rows of table {table.name!r}, which is in engine {table.engine!r}. Only the cells,"
             " drillthroughs and lookups of a cube over that engine can read them. Copy the table to read it elsewhere."
         )
 
@@ -25,7 +25,7 @@ class StandIns:
     """The stand-ins among some tables."""
 
     def __init__(self, tables: Iterable[TableSchema] = ()) -> None:
-        self._tables = {table.name.lower(): table for table in tables if table._engine}
+        self._tables = {table.name.lower(): table for table in tables if table.engine}
 
     def refuse(self, sql: str, parse: Callable[[str], object]) -> None:
         """Raise `StandInError` if a query reads one. `parse` returns the syntax tree of a query."""

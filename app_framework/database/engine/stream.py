@@ -71,12 +71,12 @@ class RowStream:
             yield query
 
     @contextmanager
-    def _borrow_cursor(self) -> Iterator[Cursor]:
+    def borrow_cursor(self) -> Iterator[Cursor]:
         """Yield its cursor, which stays open inside the block."""
         with self._lock:
             yield self._open_cursor()
 
-    def _read_for_tenant(self, take_turn: TakeTurn) -> None:
+    def read_for_tenant(self, take_turn: TakeTurn) -> None:
         """Compute each batch in a turn of a tenant, although no thread of the pool does it.
 
         Batches are also bounded in bytes.
@@ -107,7 +107,7 @@ class RowStream:
             lambda cursor: join_batches(cursor.stream_arrow(sql, parameters, ROWS_AT_ONCE), batch_rows, None)
         )
 
-    def _read_whole(
+    def read_whole(
         self, sql: str, parameters: Sequence[object], batch_rows: int, bytes_max: int
     ) -> Iterator[ArrowBatch]:
         """Yield batches like `arrow`, but read all before the first, so that too many bytes can still be refused.

@@ -109,7 +109,7 @@ class LakeFeed(TableFeed):
         return files - self._files if is_same else None
 
     def _commit(self, snapshot: LakeSnapshot, added: Set[str] | None) -> Commit:
-        table = self._database.tables[self.table]._of_source
+        table = self._database.tables[self.table].of_source
         held = {name: column.type for name, column in table.columns.items()}
         with (
             closing(self._core.open_file_reader().engine.cursor()) as cursor,

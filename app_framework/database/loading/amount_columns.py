@@ -50,7 +50,7 @@ def store_amounts(cursor: Cursor, table: Table, rows: str, doubles: Collection[s
 
 def mark_amounts(table: Table, stored: Mapping[str, Column]) -> dict[str, Column]:
     """Return the stored columns of a table as the model sees them."""
-    if table._has_amounts:
+    if table.has_amounts:
         return {name: replace(one, type=TOTAL) if one.type == DOUBLE else one for name, one in stored.items()}
     amounts = _list_inferred(table, stored.values(), STORED_AMOUNT)
     return {**stored, **{name: replace(stored[name], type=AMOUNT) for name in amounts}}

@@ -36,8 +36,8 @@ def add_checks(
 
 
 def _read_checks(cursor: Cursor, table: Table, schema: TableSchema) -> Iterator[RowCheck | ModelProblem]:
-    if table._engine:
-        text = f"the rows of table {table.name!r} stay in engine {table._engine!r}, so only that can check them."
+    if table.engine:
+        text = f"the rows of table {table.name!r} stay in engine {table.engine!r}, so only that can check them."
         path = (*table.path, "checks") if table.checks else (*table.path, "columns", min(table.array_lengths))
         yield ModelProblem(path, "INVALID_CHECK", text, of_key=True)
         return
@@ -74,6 +74,6 @@ def _read_condition(
 def _resolve_column(table: TableSchema, parts: tuple[str, ...]) -> Name:
     name = ".".join(parts)
     if len(parts) > 1 or name not in table.columns:
-        reason = f"{table._explain_absence(name)}. A check reads only its own row"
+        reason = f"{table.explain_absence(name)}. A check reads only its own row"
         raise UnresolvedNameError(reason, near_matches(parts[-1], table.columns), name)
     return Name(name, (name,), table.columns[name].type)

@@ -45,7 +45,7 @@ class LoadStamp:
             hash_document({name: kind.sql for name, kind in types.items()}),
             hash_document([file.path.stat().st_ctime_ns for file in files if file.remote is None]),
             now_ms,
-            table._keep,
+            table.keep,
         )
 
 

@@ -47,7 +47,7 @@ class Rehearsal:
         """
         copies = [table.name for table in self._tables if table.is_copy]
         with suppress(ResultTooLargeError):  # the start reports it with its hint
-            database = await self._open_database([replace(table, _is_pending=table.is_copy) for table in self._tables])
+            database = await self._open_database([replace(table, is_pending=table.is_copy) for table in self._tables])
             try:
                 for check in self.checks:
                     await asyncio.to_thread(check, database, list_uncertain(copies, self._references))

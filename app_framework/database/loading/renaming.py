@@ -111,7 +111,7 @@ class Renaming:
         """Drop the column with the new name if it is empty, and return whether the old one can take its place."""
         cursor = self._cursor
         row_tables = list_row_tables(cursor, table.name)
-        if find_name(old, table.columns) or (table._has_source and not self._is_unused(table, occupant, row_tables)):
+        if find_name(old, table.columns) or (table.has_source and not self._is_unused(table, occupant, row_tables)):
             return False  # both columns are in use
         if has_values(cursor, row_tables, occupant):
             is_lost = partial(has_values, cursor, column=old)
@@ -148,7 +148,7 @@ def check_renames(tables: Sequence[Table]) -> Iterator[ModelProblem]:
         yield from _check_names(columns)
         for new in table.renamed_columns:
             path = (*table.path, "columns", new)
-            if new not in table.columns and not table._has_source:
+            if new not in table.columns and not table.has_source:
                 yield ModelProblem(path, "UNKNOWN_COLUMN", f"column {new!r} of table {table.name!r} needs a type.")
         if is_logged(table) and (table.renamed_from or columns):
             text = (

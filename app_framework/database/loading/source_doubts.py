@@ -52,12 +52,12 @@ class SourceDoubts:
             FileRefusedError: a doubt stops the load.
         """
         of_rows = [doubt for doubt in doubts if not doubt.column]
-        if of_rows and table._load_listener is None:
+        if of_rows and table.load_listener is None:
             raise of_rows[0].to_error()
         of_columns = [doubt for doubt in doubts if doubt.column and doubt.forbids("measure")]
         if of_columns and table.source is not None:
             read = [*table.key, *list_condition_columns(cursor, table, rows)]
-            read += [period.rpartition(": ")[0] for period in table._keep.split(", ")]
+            read += [period.rpartition(": ")[0] for period in table.keep.split(", ")]
             present = {_rename(table, name) for name in read}
             if stopping := next((doubt for doubt in of_columns if _rename(table, doubt.column) in present), None):
                 raise stopping.to_error()
@@ -78,7 +78,7 @@ class SourceDoubts:
             FileRefusedError: the table would have the rows of a file twice.
         """
         source = table.source
-        if source is None or table._load_listener or source.settings.over(table.settings).allow_duplicate_files:
+        if source is None or table.load_listener or source.settings.over(table.settings).allow_duplicate_files:
             return
         groups = find_copies()
         if groups and source.where and source.file_column:  # the condition may leave out a copy
@@ -99,7 +99,7 @@ class SourceDoubts:
             FileRefusedError: a row is labelled as a total, and has the sum of the others.
         """
         source = table.source
-        if source is None or table._load_listener or source.format not in ("json", "parquet") or not files:
+        if source is None or table.load_listener or source.format not in ("json", "parquet") or not files:
             return
         if sum(file.path.stat().st_size for file in files) <= SEARCHED_BYTES_MAX:
             names = join_names(file.name for file in files)

@@ -81,7 +81,7 @@ def parse_files(
         source.settings.over(table.settings),
         types,
         # The cube of opened files follows the types, so it would lack such a column instead of refusing it.
-        keeps_ambiguous=table._load_listener is None,
+        keeps_ambiguous=table.load_listener is None,
         progress=progress,
         naming=ColumnNaming.of(table),
     )

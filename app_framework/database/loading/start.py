@@ -107,7 +107,7 @@ def start_tables(
         if has_changes and not provisional:
             with cursor.transaction():
                 Savepoint(cursor).release()
-    if not any(table._is_pending for table in tables):  # otherwise the real start follows
+    if not any(table.is_pending for table in tables):  # otherwise the real start follows
         loader.values.log_outcome()
         for warning in warnings:
             _logger.warning("%s", warning)
@@ -121,7 +121,7 @@ def start_tables(
         loader.branches(),
         *stored,
         loader.widenings,
-        frozenset(table.name for table in tables if not table._has_source),
+        frozenset(table.name for table in tables if not table.has_source),
         reports,
         has_changes and provisional,
         loader.loaded_rows,

@@ -56,7 +56,7 @@ class Condition:
     sql: str
     parameters: Sequence[object] = ()
     # The filters from which `delete_where` has written it. Nodes exchange these, and never SQL.
-    _where: Mapping[str, object] | None = field(default=None, kw_only=True, repr=False, compare=False)
+    where: Mapping[str, object] | None = field(default=None, kw_only=True, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

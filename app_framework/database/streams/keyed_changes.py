@@ -117,7 +117,7 @@ class KeyedWriter:
             self.counts = self._records.count()
         if not changes:
             return
-        columns = self._table._of_source.columns
+        columns = self._table.of_source.columns
         declared = ", ".join(f"{quote(name)} {column.type.sql}" for name, column in columns.items())
         self._cursor.execute(f"CREATE TEMP TABLE {BATCH} ({ROW} BIGINT, {declared})")
         try:

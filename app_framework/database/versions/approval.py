@@ -134,7 +134,7 @@ def select_records(overlay: Overlay, table: TableSchema) -> tuple[str, str]:
         the hidden rows that are not master's: with a key the branch's own, and otherwise the lost ones. Then those of
         which that is unknown.
     """
-    left_out = overlay._left_out(table)
+    left_out = overlay.left_out(table)
     if table.key:
         return f"(FROM {left_out} WHERE {_ID} = {NO_ROW})", _select_unknown(overlay, table)
     return _select_lost(overlay, table), f"(FROM {left_out} LIMIT 0)"
@@ -143,7 +143,7 @@ def select_records(overlay: Overlay, table: TableSchema) -> tuple[str, str]:
 def assign_records(cursor: Cursor, overlay: Overlay, table: TableSchema, foreign: str, unknown: str) -> None:
     """Give a branch a result of `select_records`, after its difference. Master's rows get ids that no row has."""
     overlay.prepare(table)
-    left_out = overlay._left_out(table)
+    left_out = overlay.left_out(table)
     if not table.key:
         cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT *, {_NEW_ID} AS {_ID} FROM {foreign}")
         return
@@ -159,7 +159,7 @@ def hide_again(cursor: Cursor, overlay: Overlay, table: TableSchema, still_lost:
     wanted = compare_rows(table, [lost], [still_lost]).added
     if not has_any(cursor, wanted):
         return 0
-    left_out = overlay._left_out(table)
+    left_out = overlay.left_out(table)
     number_rows(cursor, table, present_rows(table), Condition("true"))
     shown = match_rows(present_rows(table), "ANTI", left_out, [ID])
     found = f"SELECT {names([ID, *table.columns])} FROM {pick_rows(table, shown, wanted)}"
@@ -171,16 +171,16 @@ def hide_again(cursor: Cursor, overlay: Overlay, table: TableSchema, still_lost:
 
 
 def _select_lost(overlay: Overlay, table: TableSchema) -> str:
-    return match_rows(f"(FROM {overlay._left_out(table)} WHERE {_ID} > {NO_ROW})", "ANTI", present_rows(table), [ID])
+    return match_rows(f"(FROM {overlay.left_out(table)} WHERE {_ID} > {NO_ROW})", "ANTI", present_rows(table), [ID])
 
 
 def _select_unknown(overlay: Overlay, table: TableSchema) -> str:
-    return f"(FROM {overlay._left_out(table)} WHERE {_ID} IS NULL)"
+    return f"(FROM {overlay.left_out(table)} WHERE {_ID} IS NULL)"
 
 
 def _select_changed_keys(overlay: Overlay, table: TableSchema) -> str:
     columns = names(table.columns)
-    then = f"SELECT {columns} FROM {overlay._left_out(table)} WHERE {_ID} > {NO_ROW}"
+    then = f"SELECT {columns} FROM {overlay.left_out(table)} WHERE {_ID} > {NO_ROW}"
     now = f"SELECT {columns} FROM {find_changes(overlay, table).removed}"
     return f"(SELECT DISTINCT {names(table.key)} FROM (({then} EXCEPT {now}) UNION ALL ({now} EXCEPT {then})))"
 

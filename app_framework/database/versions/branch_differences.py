@@ -62,8 +62,8 @@ def find_difference(overlay: Overlay, table: TableSchema) -> Difference | None:
     lost = rows_lost(table, base, ID)
     if not is_written:
         return compare_rows(table, [lost], [newer])
-    added = overlay._added(table)
-    left_out = overlay._left_out(table)
+    added = overlay.added(table)
+    left_out = overlay.left_out(table)
     hidden = f"(FROM {present_rows(table)} SEMI JOIN {left_out} USING ({quote(ID)}))"
     if overlay.branch.follows:
         return Difference(
@@ -81,17 +81,17 @@ def assign_difference(cursor: Cursor, overlay: Overlay, table: TableSchema, want
     if table.name not in overlay.written_tables and wanted.is_empty(cursor):
         return False
     overlay.prepare(table)
-    left_out = overlay._left_out(table)
-    cursor.execute(f"DELETE FROM {overlay._added(table)}")
+    left_out = overlay.left_out(table)
+    cursor.execute(f"DELETE FROM {overlay.added(table)}")
     cursor.execute(f"DELETE FROM {left_out}")
-    cursor.execute(f"INSERT INTO {overlay._added(table)} BY NAME {_unite(table, [wanted.added])}")
+    cursor.execute(f"INSERT INTO {overlay.added(table)} BY NAME {_unite(table, [wanted.added])}")
     if branch.follows and table.key:
         cursor.execute(f"INSERT INTO {left_out} BY NAME {_unite(table, [wanted.removed])}")
     elif has_any(cursor, wanted.removed):
         for stored in (present_rows(table), removed_rows(table)):
             number_rows(cursor, table, stored, Condition("true"))
         hidden = pick_rows(table, rows_at(table, branch.base, ID), wanted.removed)
-        cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT {overlay._list_left_out_columns(table)} FROM {hidden}")
+        cursor.execute(f"INSERT INTO {left_out} BY NAME SELECT {overlay.list_left_out_columns(table)} FROM {hidden}")
     return True
 
 

@@ -160,27 +160,27 @@ class Overlay:
 
     def has_own_rows(self, table: TableSchema) -> bool:
         """Return whether the branch has added rows to a table."""
-        return table.name in self._written and bool(self._cursor.rows(f"SELECT 1 FROM {self._added(table)} LIMIT 1"))
+        return table.name in self._written and bool(self._cursor.rows(f"SELECT 1 FROM {self.added(table)} LIMIT 1"))
 
     def select_own_rows(self, table: TableSchema) -> str:
         """Return the rows that the branch has added to a table to which it has written, as SQL."""
-        return self._added(table)
+        return self.added(table)
 
     def has_changes(self, table: str) -> bool:
         """Return whether the branch adds or hides rows in a table to which it has written. It need not be declared."""
         stored = TableSchema(table, {})
-        sides = self._added(stored), self._left_out(stored)
+        sides = self.added(stored), self.left_out(stored)
         return any(self._cursor.rows(f"SELECT 1 FROM {rows} LIMIT 1") for rows in sides)
 
     def select_hidden(self, table: TableSchema) -> str:
         """Return the rows that the branch has hidden in a table to which it has written, as SQL."""
-        return f"(FROM {self._left_out(table)} WHERE {quote(ID)} IS NULL OR {quote(ID)} >= {NO_ROW})"
+        return f"(FROM {self.left_out(table)} WHERE {quote(ID)} IS NULL OR {quote(ID)} >= {NO_ROW})"
 
     def list_stored_rows(self, table: TableSchema) -> StoredRows:
         """Return the rows of a table that the branch keeps, whatever a source gives to master."""
-        left_out = [self._left_out(table)] if table.name in self._written else []
+        left_out = [self.left_out(table)] if table.name in self._written else []
         if self.branch.follows:
-            return StoredRows([self._added(table)] if left_out else [], hidden=left_out)
+            return StoredRows([self.added(table)] if left_out else [], hidden=left_out)
         rows = self.source(table) if table.name in self._with_history else quote(table.name)
         return StoredRows([rows], hidden_ids=left_out)
 
@@ -191,10 +191,10 @@ class Overlay:
         if table.name not in self._written:
             columns = names(table.columns)
             self._cursor.execute(
-                f"CREATE TABLE {self._added(table)} AS SELECT {columns} FROM {present_rows(table)} LIMIT 0"
+                f"CREATE TABLE {self.added(table)} AS SELECT {columns} FROM {present_rows(table)} LIMIT 0"
             )
-            hidden = f"SELECT {self._list_left_out_columns(table)} FROM {present_rows(table)} LIMIT 0"
-            self._cursor.execute(f"CREATE TABLE {self._left_out(table)} AS {hidden}")
+            hidden = f"SELECT {self.list_left_out_columns(table)} FROM {present_rows(table)} LIMIT 0"
+            self._cursor.execute(f"CREATE TABLE {self.left_out(table)} AS {hidden}")
             self._written.add(table.name)
         return widened
 
@@ -211,23 +211,23 @@ class Overlay:
         remaining = self._select_remaining_rows(table, select_present(table, rowids))
         bound = tuple(condition.parameters)
         where = f"AS {quote(table.name)} WHERE {condition.sql}"
-        hide = f"INSERT INTO {self._left_out(table)} BY NAME"
-        columns = self._list_left_out_columns(table)
+        hide = f"INSERT INTO {self.left_out(table)} BY NAME"
+        columns = self.list_left_out_columns(table)
         left_out = self._cursor.count(f"{hide} SELECT {columns} FROM {remaining} {where}", bound)
         if self.branch.follows and table.key:  # master may have these keys by now, or get them later
-            own = match_rows(self._added(table), "ANTI", self.select_hidden(table), table.key)
+            own = match_rows(self.added(table), "ANTI", self.select_hidden(table), table.key)
             self._cursor.execute(f"{hide} SELECT *, {NO_ROW} AS {quote(ID)} FROM {own} {where}", bound)
-        return left_out + self._cursor.count(f"DELETE FROM {self._added(table)} {where}", bound)
+        return left_out + self._cursor.count(f"DELETE FROM {self.added(table)} {where}", bound)
 
     def insert_rows(self, table: TableSchema, batch: str) -> int:
         """Add the rows of a batch in their order, and return their number."""
         columns = names(table.columns)
         rows = _select_stored(table, batch)
-        return self._cursor.count(f"INSERT INTO {self._added(table)} ({columns}) SELECT {columns} FROM {rows}")
+        return self._cursor.count(f"INSERT INTO {self.added(table)} ({columns}) SELECT {columns} FROM {rows}")
 
     def append(self, table: TableSchema, rows: Sequence[tuple[Bound, ...]]) -> None:
         """Add rows, in their order."""
-        self._cursor.append(self._added(table), [*table.columns], rows)
+        self._cursor.append(self.added(table), [*table.columns], rows)
 
     def apply(self, version: int, remove_hidden: Callable[[TableSchema], int]) -> dict[str, Effect]:
         """Apply the changes of the branch to master, as part of its new version. The branch is empty afterwards.
@@ -249,7 +249,7 @@ class Overlay:
             # Rows keep their order without ORDER BY rowid, which would sort by a column with this name.
             added = self._cursor.count(
                 f"INSERT INTO {present_rows(table)} ({columns}, {quote(FROM)})"
-                f" SELECT {columns}, {version} FROM {self._added(table)}"
+                f" SELECT {columns}, {version} FROM {self.added(table)}"
             )
             effects[name] = Effect(added, removed)
         self.remove()
@@ -268,12 +268,12 @@ class Overlay:
 
     def _add_own_rows(self, table: TableSchema, remaining: str) -> str:
         columns = names(table.columns)
-        return f"(SELECT {columns} FROM {remaining} AS kept UNION ALL SELECT {columns} FROM {self._added(table)})"
+        return f"(SELECT {columns} FROM {remaining} AS kept UNION ALL SELECT {columns} FROM {self.added(table)})"
 
     def describe_own_rows(self, table: TableSchema) -> OwnRows:
         """Return the changes to a table to which the branch has written."""
-        added = self._added(table)
-        left_out = self._left_out(table)
+        added = self.added(table)
+        left_out = self.left_out(table)
         key = names(table.key)
         if not (self.branch.follows and table.key):
             return OwnRows(added, left_out, [ID])
@@ -282,7 +282,7 @@ class Overlay:
     def _find_own_rows(self, table: TableSchema, changed: int, keys: HiddenKeys | None) -> OwnRows:
         """Return the changes to a table in the form that is fastest to read, which hides rows by their ids."""
         own = self.describe_own_rows(table)
-        hidden = self._left_out(table)
+        hidden = self.left_out(table)
         if keys is None:
             return own
         numbered = f"SELECT {quote(ID)} FROM {hidden} WHERE {quote(ID)} > {NO_ROW} LIMIT {IDS_MAX + 1}"
@@ -294,7 +294,7 @@ class Overlay:
             rows = present_rows(table) if changed <= self.branch.base else rows_at(table, self.branch.base, ID, FROM)
             rows = rows if since is None else f"(FROM {rows} WHERE {quote(FROM)} > {since})"
             rows = own.intersect(rows)
-            rows = match_rows(rows, "ANTI", self._left_out(table), [ID]) if stored is None else rows
+            rows = match_rows(rows, "ANTI", self.left_out(table), [ID]) if stored is None else rows
             found = self._cursor.rows(f"SELECT {quote(ID)} FROM {rows} LIMIT {2 * IDS_MAX + 1}")
             return [row for row in found if row[0] not in (stored or ())]
 
@@ -304,13 +304,16 @@ class Overlay:
             hidden = f"(SELECT {quote(ID)} FROM {hidden} UNION ALL SELECT unnest(CAST('{sorted(ids)}' AS BIGINT[])))"
         return OwnRows(own.added, hidden, [ID], None if stored is None else stored | ids)
 
-    def _list_left_out_columns(self, table: TableSchema) -> str:
+    def list_left_out_columns(self, table: TableSchema) -> str:
+        """Return the columns of `left_out`, as SQL."""
         return names([ID, *table.columns] if self.branch.follows else [ID])
 
-    def _added(self, table: TableSchema) -> str:
+    def added(self, table: TableSchema) -> str:
+        """Return the table of the rows that the branch has added, as SQL."""
         return f"{META}.{quote(f'{_ADDED}{self._label}{_ADDED}{table.name}')}"
 
-    def _left_out(self, table: TableSchema) -> str:
+    def left_out(self, table: TableSchema) -> str:
+        """Return the table of the rows of master that the branch hides, as SQL."""
         return f"{META}.{quote(f'{_LEFT_OUT}{self._label}{_LEFT_OUT}{table.name}')}"
 
 

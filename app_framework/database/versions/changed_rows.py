@@ -93,7 +93,7 @@ class ChangedRows:
 
     @property
     def _branch(self) -> BranchView | None:
-        return self.view._branch
+        return self.view.branch
 
     @property
     def _base(self) -> int:

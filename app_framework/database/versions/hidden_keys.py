@@ -33,7 +33,7 @@ class HiddenKeys:
 
     def find_stored_ids(self, branch: Branch, table: str, read: Callable[[], Sequence[Row]]) -> frozenset[int] | None:
         """Return the ids that the branch has stored, None if there are too many. They are read once after a write."""
-        written = branch._changed or branch.version
+        written = branch.changed or branch.version
         known = self._stored.get(table)
         if known is None or known[0] != written:
             ids = frozenset(whole(row[0]) for row in rows) if len(rows := read()) <= IDS_MAX else None
@@ -51,7 +51,7 @@ class HiddenKeys:
             changed: a version from which on master's table is unchanged.
             read: returns these ids among the rows that were added after a version, or among all rows.
         """
-        if branch._changed < self._first._changed:  # an earlier branch with the same name
+        if branch.changed < self._first.changed:  # an earlier branch with the same name
             return None
         found = self._found.get(table, self._initial)
         since = max((version for version in found if version <= branch.base), default=None)

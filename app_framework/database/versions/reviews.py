@@ -49,7 +49,7 @@ class Review:
             raise BranchConflictError(branch.name, reason)
         if self.version is None:
             return
-        if not branch._is_unchanged_since(self.version):
+        if not branch.is_unchanged_since(self.version):
             raise refuse_version(branch, f"it is at version {branch.version}, not at {self.version}")
         if not is_own_version(branch, self.version):
             raise refuse_version(branch, f"this node has not reported version {self.version} for it")
@@ -83,7 +83,7 @@ class LastWrites:
 
     def add_token(self, branch: Branch) -> Branch:
         """Return a branch with its token."""
-        position = self.logged.get(branch.name) or branch._changed or branch.version
+        position = self.logged.get(branch.name) or branch.changed or branch.version
         text = f"{branch.name} {position} {self.own.get(branch.name, '')}"
         return replace(branch, token=hashlib.sha256(text.encode()).hexdigest()[:TOKEN_CHARS])
 

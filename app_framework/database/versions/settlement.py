@@ -73,7 +73,7 @@ class Settlement:
         hidden = self._hidden
         if not self.cursor.rows(f"SELECT 1 FROM {hidden} WHERE {_ID} < {NO_ROW} LIMIT 1"):
             return
-        is_deleted = f"NOT EXISTS (FROM {self.overlay._added(self.table)} AS own WHERE {self._is_same})"
+        is_deleted = f"NOT EXISTS (FROM {self.overlay.added(self.table)} AS own WHERE {self._is_same})"
         self._settle(f"(FROM {hidden} AS hidden WHERE {_ID} = {_REWRITTEN} AND {is_deleted})")
         self.cursor.execute(f"DELETE FROM {hidden} AS hidden WHERE {_ID} < {NO_ROW} AND {is_deleted}")
         renewed = f"EXISTS (FROM {hidden} AS own WHERE own.{_ID} = {_JUST_REWRITTEN} AND {self._is_same})"
@@ -83,7 +83,7 @@ class Settlement:
     def settle_at_once(self, condition: Condition) -> None:
         """Before the branch deletes rows of its own, end their conflicts without any marker, as release 0.9 did."""
         self.cursor.execute(f"DELETE FROM {self._hidden} WHERE {_ID} < {NO_ROW}")
-        own = f"(FROM {self.overlay._added(self.table)} AS {quote(self.table.name)} WHERE {condition.sql})"
+        own = f"(FROM {self.overlay.added(self.table)} AS {quote(self.table.name)} WHERE {condition.sql})"
         if self.cursor.rows(f"SELECT 1 FROM {own} LIMIT 1", tuple(condition.parameters)):
             self._settle(own, condition.parameters)
 
@@ -112,7 +112,7 @@ class Settlement:
 
     @property
     def _hidden(self) -> str:
-        return self.overlay._left_out(self.table)
+        return self.overlay.left_out(self.table)
 
     @property
     def _columns(self) -> str:

@@ -237,7 +237,7 @@ class Snapshots:
         if branch is None or not is_settled:
             branch = ledger.branch(name)
         if version not in (None, branch.version):
-            earlier = branch._list_states(retained).get(version or 0)
+            earlier = branch.list_states(retained).get(version or 0)
             if earlier is None:
                 raise VersionGoneError(version or 0, branch.version)
             branch = earlier

@@ -47,7 +47,7 @@ class CubeBackups(BackupSource):
         return await self._find_registry().restore(files[0])
 
     @override
-    async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
+    async def expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
         await self._find_registry().require_restored()
         return []  # no total is without their rows now
 
@@ -62,7 +62,7 @@ class CubeBackups(BackupSource):
             await cubes.store.close()
 
     @override
-    async def _check_majority(self) -> None:
+    async def check_majority(self) -> None:
         await check_majority(self._find_registry().store)
 
 

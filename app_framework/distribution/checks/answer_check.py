@@ -159,7 +159,7 @@ class AnswerCheck:
             await self._compare(path, columns, copies, lists_members=lists_members)
 
     def _list_left_out(self, cube: Contribution) -> Sequence[LeftOut]:
-        return self.left_out.get(str(cube.id), cube._left_out.get(self.reader.find_state(cube)[0], ()))
+        return self.left_out.get(str(cube.id), cube.left_out.get(self.reader.find_state(cube)[0], ()))
 
     def _list_copies(self, cubes: Iterable[Contribution], path: str, read: Set[str]) -> list[TableCopy]:
         """Return the copies of a table, also on nodes that filters leave out, because a correction may be there."""

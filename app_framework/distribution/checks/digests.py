@@ -134,7 +134,7 @@ class NodeDigests:
         """Compare tables that lookups read, too."""
         for name in tables:
             table = self._database.tables[name]
-            if table._engine:  # no node has its rows
+            if table.engine:  # no node has its rows
                 continue
             described = JoinedTable(name, {"": tuple(table.columns)})
             self._tables.setdefault(LOOKED_UP + name, _ComparedTable(Join((), table, name), described))

@@ -67,7 +67,7 @@ class RemoteCube:
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts."""
         # The other node always sends its warnings, and one of the last release does not know `unavailable`.
-        sent = drillthrough._copy_with(query=drillthrough.query._copy_with(unavailable="fail"))
+        sent = drillthrough.copy_with(query=drillthrough.query.copy_with(unavailable="fail"))
         rows = read_rows(self.copies.name, *await self._send("drillthrough", sent))
         check_complete(rows.missing, drillthrough.unavailable)
         return rows
@@ -91,7 +91,7 @@ class RemoteCube:
     def check_drillthrough(self, cell: Drillthrough, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
         """Return the errors in a drillthrough; see `check`."""
         with suppress(ServiceUnavailableError):
-            return self.local.check_drillthrough(cell._with_filters(_strip_state(cell.query)), known)
+            return self.local.check_drillthrough(cell.with_filters(_strip_state(cell.query)), known)
         return tuple(known)
 
     def plan(self, query: CubeQuery, known: Sequence[QueryProblem] = ()) -> Any:
@@ -145,7 +145,7 @@ class RemoteCube:
         if isinstance(read, CubeQuery):
             read = as_base(self.local).with_timeout(read)
         else:
-            read = read._with_filters(as_base(self.local).with_timeout(read.query))
+            read = read.with_filters(as_base(self.local).with_timeout(read.query))
         copies = self.copies
         document = read.to_dict() if document is None else document
         request = Request(copies.name, kind, document, self.part, copies.model, copies.rules)
@@ -153,4 +153,4 @@ class RemoteCube:
 
 
 def _strip_state(query: CubeQuery) -> CubeQuery:
-    return query._copy_with(branch=MASTER, version=None, min_version={})
+    return query.copy_with(branch=MASTER, version=None, min_version={})

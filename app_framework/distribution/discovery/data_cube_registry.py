@@ -836,7 +836,7 @@ class Admission:
         contribution = published.contribution
         registry = self._registry
         before = _find_contribution(registry.view, str(contribution.id)) or contribution
-        if contribution._masks_at_most(before.masks):
+        if contribution.masks_at_most(before.masks):
             return None
         for id_, announced in tuple(registry.announced.items()):
             if announced.application != contribution.application or announced.id == contribution.id:

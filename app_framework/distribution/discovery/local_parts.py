@@ -32,7 +32,7 @@ class LocalParts:
     def read_condition(self) -> str:
         """Return a text that changes whenever the same rows may give other results or warnings."""
         core = core_of(self.database)
-        marks = [(cube.fingerprint, known.incarnation, known.behind, known._left_out) for cube, known in self.parts]
+        marks = [(cube.fingerprint, known.incarnation, known.behind, known.left_out) for cube, known in self.parts]
         return f"{core.writer.opened_ms} {core.sources.condition} {marks}"
 
     def find_own_rows(self, registry: ReadableRegistry, looked_up: Collection[str]) -> OwnRows:

@@ -67,7 +67,7 @@ class DistributionHttpAutoConfiguration:
     @bean
     def lookup_table_lineage(self, context: ApplicationContext) -> Lineage:
         """The tables of this node that the own measures of each query cube look up."""
-        return _trace_query_cubes(context, "table", lambda cube: cube._looked_up)
+        return _trace_query_cubes(context, "table", lambda cube: cube.looked_up)
 
     @bean
     def data_cube_lineage(self, context: ApplicationContext) -> Lineage:

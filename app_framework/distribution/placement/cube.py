@@ -45,7 +45,7 @@ class PlacedCube(QueryCube):
     def __init__(self, local: Cube, **options: Any) -> None:
         super().__init__(local.name, applications={local.name: ()}, data_overlap=True, **options)
         self.local = local
-        self._followed: Mapping[str, FollowedSource] = {}
+        self.followed: Mapping[str, FollowedSource] = {}
         self.caption = local.model.caption or local.name
 
     @property
@@ -71,7 +71,7 @@ class PlacedCube(QueryCube):
 
     @property
     def _edition(self) -> Edition:
-        edition = find_edition(self.local.model, self._followed)
+        edition = find_edition(self.local.model, self.followed)
         assert edition is not None
         return edition
 
@@ -84,7 +84,7 @@ class PlacedCube(QueryCube):
         return Topology(replace(gate, placement=Placement(self.name, self._edition, read_only, division)))
 
     @override
-    def _federated_model(self, topology: Topology) -> FederatedModel:
+    def federated_model(self, topology: Topology) -> FederatedModel:
         rules = self._rules.by_cube.get(self.name, ())
         return _federate(self.local.model, self.local.database, self._aggregations, topology, rules)
 

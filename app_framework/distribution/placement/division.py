@@ -60,4 +60,4 @@ class Division:
         if not listed or listed.keys() != {*self._parts.by} or prod(map(len, listed.values())) > HASHED_MAX:
             return None
         rows = (dict(zip(listed, values, strict=True)) for values in product(*listed.values()))
-        return sorted({*map(self._parts._find_part, rows)})
+        return sorted({*map(self._parts.find_part, rows)})

@@ -44,7 +44,7 @@ def find_edition(model: CubeModel, followed: Mapping[str, FollowedSource]) -> Ed
     if (parts := table.parts) is None:
         return None
     rows = ""
-    columns = parts._columns
+    columns = parts.columns
     if (source := followed.get(table.name)) and source.declared.sql:
         rows, columns = source.describe(table)
     rows = hash_document([table.name, rows, table.key, describe_hashing(parts, table.columns)]) if columns else ""

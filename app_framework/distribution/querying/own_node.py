@@ -73,13 +73,13 @@ class OwnNode:
         """Accept writes to the tables of a query cube's own lookups, and notify its continuous queries of changes."""
         tables = tables & self.database.tables.keys()
         for table in sorted(tables):
-            if engine := self.database.tables[table]._engine:
+            if engine := self.database.tables[table].engine:
                 _logger.warning(
                     "cube %r: a `lookup` reads table %r in engine %r, and the cube is not over that engine. Queries"
                     " with it are refused. Copy the table instead.",
                     *(registry.context.name, table, engine),
                 )
-        await self.describe({*tables, *(name for cube in self.list_cubes() for name in cube._looked_up)})
+        await self.describe({*tables, *(name for cube in self.list_cubes() for name in cube.looked_up)})
 
         async def follow(listener: CommitListener) -> None:
             while news := await listener.wait():
@@ -106,7 +106,7 @@ class OwnNode:
             measure
             for cube in self.list_cubes()
             if (shared := published_models.get(cube.application))
-            for measure in cube._merged_measures
+            for measure in cube.merged_measures
             if shared.merged_measures.get(measure.name) == cube.published_model.merged_measures[measure.name]
         ]
 
@@ -139,7 +139,7 @@ class OwnNode:
             PartTooLargeError: the table has too many rows.
         """
         self.database.require_complete([table])
-        if self.database.tables[table]._engine:
+        if self.database.tables[table].engine:
             raise StandInError(self.database.tables[table])
         last = self.database.changes(table).last
         described = (await self.describe([table]))[LOOKED_UP + table]

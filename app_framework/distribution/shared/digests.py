@@ -30,7 +30,7 @@ _Sums = Mapping[int, int]
 
 def find_own_version(branch: Branch) -> int:
     """Return the version of the last change of a branch itself, without those that it takes from master."""
-    return branch._changed or branch.version
+    return branch.changed or branch.version
 
 
 class TableDigests:
@@ -67,13 +67,13 @@ class TableDigests:
         self._bases = {key: sums for key, sums in self._bases.items() if key[0] in bases}
 
         def read(view: DataView) -> tuple[BranchRecord, dict[tuple[int, str], _Sums]]:
-            assert view._branch is not None
-            branch = view._branch.state
+            assert view.branch is not None
+            branch = view.branch.state
             found = dict[str, _Sums]()
             bases = dict(self._bases)
             for table in map(self._database.tables.__getitem__, tables):
                 if branch.follows:
-                    is_written = table.name in view._branch.own
+                    is_written = table.name in view.branch.own
                     found[table.name] = self._sum_own(cursor, table, branch) if is_written else _list_parts(table)
                     continue
                 changes = _sum_changes(cursor, table, ChangedRows(self._database, branch.base, view))
@@ -81,7 +81,7 @@ class TableDigests:
                     rows = view.sources.get(table.name) or quote(table.name)
                     bases[key] = _add(_sum_rows(cursor, table, rows), changes, -1)
                 found[table.name] = _add(bases[key], changes)
-            written = tuple(sorted(name for name in view._branch.own if not is_logged(self._database.tables[name])))
+            written = tuple(sorted(name for name in view.branch.own if not is_logged(self._database.tables[name])))
             return BranchRecord(find_own_version(branch), _write_digests(found), written=written), bases
 
         record, self._bases = core_of(self._database).snapshots.read(cursor, read, branch=name)  # it reports no version
@@ -104,7 +104,7 @@ class TableDigests:
     def _sum_own(self, cursor: Cursor, table: TableSchema, branch: Branch) -> _Sums:
         """Return the sums of the rows that a following branch adds, less those of the keys that it hides."""
         overlay = Overlay(cursor, branch, self._database.tables)
-        added = overlay._added(table)
+        added = overlay.added(table)
         hidden = overlay.select_hidden(table)
         if table.key:  # a node may have had a key in master earlier than another one
             key = names([*table.key, PART] if table.parts else table.key)
@@ -127,12 +127,12 @@ def _sum_changes(cursor: Cursor, table: TableSchema, changed: ChangedRows) -> _S
 
 def _sum_rows(cursor: Cursor, table: TableSchema, rows: str, columns: Iterable[str] = ()) -> _Sums:
     """Return the sums of rows. Nulls add nothing to a row, so a new column does not make nodes differ."""
-    if table._engine:  # no node has its rows
+    if table.engine:  # no node has its rows
         return _list_parts(table)
     join = Join((), table, "t")
     values = [
         f"if(t.{quote(name)} IS NULL, 0, hash({write_fast_hash(join, [name])}, {literal(name)}) >> 12)"
-        for name in columns or table._of_source.columns
+        for name in columns or table.of_source.columns
     ]
     while len(values) > 1:  # in pairs, because the depth of expressions is limited
         values = [f"({' + '.join(values[at : at + 2])})" for at in range(0, len(values), 2)]

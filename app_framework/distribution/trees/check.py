@@ -54,7 +54,7 @@ class TreeCheck:
         Raises:
             QueryError: two of the data cubes have different trees, or a filter names a node that none has.
         """
-        rules = view.federated.model._row_rules
+        rules = view.federated.model.row_rules
         reader = TreeReader(self._shapes, registry, view, query, until_s, plan.tree.node_names)
         filters = list_node_filters(plan)
         depths = {}

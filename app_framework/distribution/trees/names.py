@@ -39,7 +39,7 @@ class NodeNamer:
     ) -> QueryPlan:
         """Return a plan with the names of the nodes that it reads, also as `columns` of a drillthrough."""
         model = view.federated.model
-        if not model._row_rules or not any(known.trees for known in view.federated.applications.values()):
+        if not model.row_rules or not any(known.trees for known in view.federated.applications.values()):
             return plan
         levels = [level for name in columns for level in model.find_levels(name)]
         levels += list_read_levels(plan)
@@ -75,8 +75,8 @@ def _can_rename(view: View, tree: str) -> bool:
     having = [cube for cube in published if tree in cube.published_model.trees]
     known = [cube.published_model.hierarchy[tree].tree for cube in having]
     is_named = any(own is not None and own.named for own in known)
-    is_ruled = any(cube.application in view.federated.model._row_rules for cube in having)
+    is_ruled = any(cube.application in view.federated.model.row_rules for cube in having)
     # Masks and replicas divide the rows by the members of the whole tree.
     dividing = (level for cube in having for level in view.topology.applications[cube.application].levels)
     is_dividing = any(level.startswith(f"{tree}.") for level in dividing)
-    return is_named and is_ruled and not is_dividing and all(cube._renames_nodes for cube in having)
+    return is_named and is_ruled and not is_dividing and all(cube.renames_nodes for cube in having)

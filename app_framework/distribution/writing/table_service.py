@@ -174,7 +174,7 @@ async def receive_write(call: Call, messenger: Messenger, guard: WriteGuard, lim
 @contextmanager
 def read_change(database: Database, write: TableWrite) -> Iterator[Change]:
     """Provide the change of a write. Its rows can be read inside the block."""
-    table = database.tables[write.table]._of_source
+    table = database.tables[write.table].of_source
     if write.format is None:
         yield delete_where(table, json.loads(write.body, parse_float=Decimal))
     elif is_row_format(write.format, table.settings):

@@ -209,7 +209,7 @@ class DatabaseAccess(CommitLog):
             )
             raise WriteRefusedError(text, "TOO_LARGE")
         for change in changes:
-            if isinstance(change, Delete) and change.condition._where is None:
+            if isinstance(change, Delete) and change.condition.where is None:
                 raise WriteRefusedError(
                     f"Table {change.table!r} is replicated, and nodes do not exchange SQL. Write the delete with"
                     " `app_framework.olap.delete_where` instead of a `Condition`."
@@ -396,7 +396,7 @@ class DatabaseAccess(CommitLog):
         for change in check_small_inserts(self._database.tables, changes):
             table = self.log.tables[change.table]
             if isinstance(change, Delete):
-                writes.append(TableWrite.of_filters(table.name, change.condition._where or {}, branch))
+                writes.append(TableWrite.of_filters(table.name, change.condition.where or {}, branch))
             elif isinstance(change, CheckedRows) and (write := self._write_few_rows(change, branch)):
                 writes.append(write)
             else:

@@ -79,7 +79,7 @@ async def _lacks_majority(databases: DocumentDatabases) -> bool:
 async def _freeze(databases: DocumentDatabases, database: DocumentDatabase, *, is_stale: bool) -> Moment:
     """Read the consensus store, bring the file as close to it as possible, and begin a snapshot."""
     file = database.file
-    async with database._pause_incoming():
+    async with database.pause_incoming():
         entries = None
         if not is_stale:
             with suppress(ServiceUnavailableError, TimeoutError):

@@ -104,7 +104,7 @@ class DocumentBackups(BackupSource):
         return notes
 
     @override
-    async def _expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
+    async def expect_nodes(self, name: str, facts: Mapping[str, Any], notes: list[str]) -> list[str]:
         # The supervisor places the missing copies on the nodes that join.
         copies = _count_copies(facts)
         await self._databases.registry.change(name, lambda record: replace(record, replication_factor=copies))
@@ -140,18 +140,18 @@ class DocumentBackups(BackupSource):
         return measure_with_logs(self._databases[name].file.path)
 
     @override
-    async def _check_majority(self) -> None:
+    async def check_majority(self) -> None:
         if self._databases.registry.is_in_cluster:
             await check_majority(self._databases.store)
 
     @override
-    async def _list_deleted_ids(self) -> set[str]:
-        if not self._databases._is_open:  # a node that never had a database has no store
+    async def list_deleted_ids(self) -> set[str]:
+        if not self._databases.is_open:  # a node that never had a database has no store
             return set()
         return await list_deleted_ids(self._databases.registry.known_entries)
 
     @override
-    def _is_deleted(self, name: str) -> bool:
+    def is_deleted(self, name: str) -> bool:
         record = self._databases.records.get(name)
         return record is None or record.is_deleted
 

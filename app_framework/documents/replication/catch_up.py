@@ -41,7 +41,7 @@ async def catch_up(databases: DocumentDatabases, database: DocumentDatabase, *, 
 async def _catch_up_with(databases: DocumentDatabases, database: DocumentDatabase, node: str) -> bool:
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + REPORT_S
-    while (theirs := await databases._known_on(node, database.record)) is None:
+    while (theirs := await databases.known_on(node, database.record)) is None:
         if node not in databases.other_nodes() or loop.time() > deadline_s:
             return False
         await asyncio.sleep(LOOK_S)
@@ -59,7 +59,7 @@ async def catch_up_before_serving(databases: DocumentDatabases, database: Docume
         return
 
     async def compare(node: str) -> None:
-        if (theirs := await databases._known_on(node, database.record)) is not None:
+        if (theirs := await databases.known_on(node, database.record)) is not None:
             await _wait_for_changes(databases, database, node, theirs, SERVING_S)
 
     members, inactive = databases.working_nodes(database.name)
@@ -97,7 +97,7 @@ async def are_lost(databases: DocumentDatabases, database: DocumentDatabase, mis
     removed = [node for node in active if node not in replicas]  # one of them may still be handing its changes over
     silent: list[str] = []
     for nodes in (replicas, removed):
-        reports = await asyncio.gather(*(databases._known_on(node, database.record) for node in nodes))
+        reports = await asyncio.gather(*(databases.known_on(node, database.record) for node in nodes))
         for node, theirs in zip(nodes, reports, strict=True):
             if theirs is None and node in replicas:
                 silent.append(node)

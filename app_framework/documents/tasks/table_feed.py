@@ -74,7 +74,7 @@ class FieldTableFeed(TableFeed):
     def __init__(self, table: str, followed: str, name: str, id_column: str, database: Database) -> None:
         super().__init__(table, followed, name, database)
         self._id_column = id_column
-        self._columns = [column for column in database.tables[table]._of_source.columns if column != id_column]
+        self._columns = [column for column in database.tables[table].of_source.columns if column != id_column]
         self._is_filtered = False  # whether all rows satisfy `where`, which may have been different before the start
         self._conflicts: Set[str] = set()
         self._misfits: Misfits | None = None  # None while it is not known what is stored
@@ -120,7 +120,7 @@ class FieldTableFeed(TableFeed):
         database = self._database
         before = after = self._misfits or await self._load_misfits()
         if where:
-            rows = await drop_unwanted_misfits(database, database.tables[self.table]._of_source, rows, where)
+            rows = await drop_unwanted_misfits(database, database.tables[self.table].of_source, rows, where)
 
         def record_rejects(rejected: Sequence[RejectedRow], version: int) -> list[Receipt]:
             nonlocal after
@@ -258,7 +258,7 @@ class DocumentTableFeed(FieldTableFeed):
     async def _await_replicas(self) -> None:
         """Wait until the table has the changes that any replica has now, because each of them accepts writes."""
         id_ = self._databases.record(self.source.database).id
-        known = await self._databases._read_known(self.source.database)
+        known = await self._databases.read_known(self.source.database)
         self._news.set()
         await self._wait_until(
             lambda: self.state.is_complete and self._database_id == id_ and all(map(self._seen.covers, known))
@@ -268,7 +268,7 @@ class DocumentTableFeed(FieldTableFeed):
         """Report when the table has the changes of all replicas that respond. The local one may have missed some."""
         record = self._databases.record(self.source.database)
         nodes = [member.node for member in record.members if member.exists]
-        known = await asyncio.gather(*(self._databases._known_on(node, record) for node in nodes))
+        known = await asyncio.gather(*(self._databases.known_on(node, record) for node in nodes))
         self._awaited = {
             n: self._awaited.get(n, vector) for n, vector in zip(nodes, known, strict=True) if vector is not None
         }

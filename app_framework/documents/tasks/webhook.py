@@ -62,7 +62,7 @@ class WebhookSender:
             DeliveryError: the receiver accepts no documents now.
         """
         size = 1 if self._singles else self.target.size
-        await database._confirm_new_changes()
+        await database.confirm_new_changes()
         batch = await in_query_thread(
             read_batch,
             database.file,

@@ -41,7 +41,7 @@ def find_stale_columns(checks: psycopg.Cursor[Any], tables: Mapping[str, EngineT
         assert described is not None, "it has returned a row"
         for place, column in enumerate(table.columns):
             present = identify_type(described.ftype(place), described.fmod(place))
-            if present != table._stored[column] or not has_collation[place]:
+            if present != table.stored[column] or not has_collation[place]:
                 stale.add((name, column))
     return stale
 

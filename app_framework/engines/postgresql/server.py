@@ -60,10 +60,10 @@ class PostgreSQL(CellEngine):
     """A database of PostgreSQL."""
 
     translator = TRANSLATOR
-    _sent_types = frozenset({*_TYPES.values(), "TINYINT"} - {ENCODED})
-    _has_snapshots = True
-    _reads_bridges = True
-    _native_values = (
+    sent_types = frozenset({*_TYPES.values(), "TINYINT"} - {ENCODED})
+    has_snapshots = True
+    reads_bridges = True
+    native_values = (
         NativeValue("CAST('a' AS char(4))", ENCODED, "'a'", ("{} = 'a  '", "length({})", "{} || 'b'")),
         NativeValue("""'B' COLLATE "und-x-icu" """, ENCODED, "'B'", ("{} < 'a'", "{} = 'b'")),
         NativeValue("CAST('infinity' AS date)", "DATE", "CAST('infinity' AS DATE)", ("year({})", "month({})")),
@@ -81,7 +81,7 @@ class PostgreSQL(CellEngine):
             return transaction.run(query, timeout_s, time_zone)
 
     @override
-    def _begin_reading(self, check_wanted: Callable[[], None]) -> AbstractContextManager[Reading]:
+    def begin_reading(self, check_wanted: Callable[[], None]) -> AbstractContextManager[Reading]:
         return closing(Transaction(self._connections, check_wanted, tenant=CURRENT_TENANT.get()))
 
     @override
@@ -102,17 +102,17 @@ class PostgreSQL(CellEngine):
         numbers = [column["name"] for column in columns if column["type"] == "numeric" and column["is_readable"]]
         untyped = tuple(column for column in numbers if column not in types)
         stored = {column["name"]: identify_type(column["type_id"], column["digits"]) for column in columns}
-        return EngineTable(name, types, forms=forms, unique=unique, untyped=untyped, _stored=stored)
+        return EngineTable(name, types, forms=forms, unique=unique, untyped=untyped, stored=stored)
 
     @override
-    def _apply_types(self, table: EngineTable, declared: Mapping[str, str]) -> EngineTable:
+    def apply_types(self, table: EngineTable, declared: Mapping[str, str]) -> EngineTable:
         kinds = {name: DataType.of_engine(declared[name]) for name in table.untyped if name in declared}
         forms = {name: NumberForm(kind) for name, kind in kinds.items() if NumberForm.allows(kind)}
         types = {name: kinds[name].sql for name in forms}
         return replace(table, columns={**table.columns, **types}, forms={**table.forms, **forms})
 
     @override
-    def _read_types(self, table: str) -> Mapping[str, str]:
+    def read_types(self, table: str) -> Mapping[str, str]:
         """Return the types, after a check for rights and policies. While the table is locked, queries make it."""
         with suppress(QueryTimeoutError):
             self.run(EngineQuery(f"SELECT 1 FROM {quote_table(table)} LIMIT 0", {}), PROBE_S, "UTC")
@@ -130,7 +130,7 @@ class PostgreSQL(CellEngine):
             raise EngineAwayError(self.settings.name, "it has not answered in time") from error
 
     @override
-    def _write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
+    def write_table(self, table: SentTable, bind: Callable[[object], str]) -> str:
         arrays = ", ".join(f"CAST({MARK}{bind(column.texts)}{MARK} AS text[])" for column in table.values())
         names = [f"c{number}" for number in range(len(table))]
         columns = []

@@ -55,7 +55,7 @@ def hash_declaration(rules: ChangeRules, declared: TableProperties) -> str:
     """Return a digest of all settings that decide which rows the messages of a stream lead to."""
     source = declared.source
     assert source is not None
-    table = rules.table._of_source
+    table = rules.table.of_source
     types = {name: column.type.sql for name, column in table.columns.items()}
     keep = {column: " ".join(str(period).split()) for column, period in declared.keep.items()}
     checks = sorted(check.sql for check in table.checks)
@@ -133,7 +133,7 @@ def _check_version(table: TableSchema, version: str) -> Iterator[ModelProblem]:
 
 def _read_condition(cursor: Cursor, table: TableSchema, where: str) -> str:
     path = ("database", "tables", table.name, "source", "where")
-    rows = f"SELECT {names(table._of_source.columns)} FROM {quote(table.name)}"  # noqa: S608
+    rows = f"SELECT {names(table.of_source.columns)} FROM {quote(table.name)}"  # noqa: S608
     try:
         condition = write_condition(cursor, table.name, where, rows)
         # TRY refuses functions whose result changes, with which the copies of a table would differ.

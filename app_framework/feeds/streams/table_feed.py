@@ -57,7 +57,7 @@ class StreamTableFeed(TableFeed):
         self._declaration = hash_declaration(rules, declared)
         self._keep = ", ".join(f"{column}: {period}" for column, period in declared.keep.items())
         self._previous_names = map_previous_names(name, declared)
-        self._changes = ChangeReader(rules.table._of_source, declared.source, self._previous_names)
+        self._changes = ChangeReader(rules.table.of_source, declared.source, self._previous_names)
         self._begins = True  # whether the next commit replaces all rows
         self._outdated = 0
 

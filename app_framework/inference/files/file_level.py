@@ -16,7 +16,7 @@ def add_file_level(
 ) -> InferredCube:
     """Return a cube with a last dimension for the file column of its main table, or of a joined one."""
     levels = cube.definition.levels
-    names = FieldNames((), [*cube.measures, *(level.name for level in levels), *cube._aliases, *reserved])
+    names = FieldNames((), [*cube.measures, *(level.name for level in levels), *cube.aliases, *reserved])
     name = names.choose(f"{joined.title}_file" if joined else "file")
     headings = [*cube.dimensions, *(level.caption or level.name for level in levels), *reserved]
     heading = choose_heading(f"File of {joined.heading.lower()}" if joined else "File", headings)

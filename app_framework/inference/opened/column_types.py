@@ -185,7 +185,7 @@ def convert_fields(cube: InferredCube, application: InferredApplication, databas
 
 def list_conversions(application: InferredApplication) -> dict[ColumnKey, Conversion]:
     """Return the conversions that change the values of columns."""
-    conversions = application._study.conversions if application._study else {}
+    conversions = application.study.conversions if application.study else {}
     return {key: conversion for key, conversion in conversions.items() if conversion.template}
 
 
@@ -194,7 +194,7 @@ def list_text_columns(application: InferredApplication, table: Table) -> list[st
 
     As numbers, the codes 1.10 and 1.1 would be equal. Keys keep the type that their joins need.
     """
-    study = application._study
+    study = application.study
     if study is None or table.source is None or format_of_files(table.source.format) == "parquet":
         return []
     joins = [link.reference for link in application.references]

@@ -87,7 +87,7 @@ class _GuardBuilder:
             ends.append(quote(end))
         formula = f"CASE WHEN {ends[0]} = {ends[1]} THEN {quote(self._copy_unguarded(measure))} END"
         description = measure.description or DESCRIPTION
-        return replace(measure, kind="formula", argument=formula, options={}, description=description, _each="")
+        return replace(measure, kind="formula", argument=formula, options={}, description=description, each="")
 
     def _find_aggregate(self, balance: MeasureDefinition) -> MeasureDefinition | None:
         """Return the measure of which a balance is the value, perhaps for each account."""

@@ -110,8 +110,8 @@ class WarningFinder:
         own = {join.table.name for join in model.joins.joins.values()}
         others = {*in_cubes} - own
         of_files = [warning for warning in self.files.list_warnings() if others.isdisjoint(warning.tables)]
-        if inferred is not None and inferred._study is not None:
-            of_files = [warning for warning in of_files if not _is_settled(warning, inferred._study.conversions)]
+        if inferred is not None and inferred.study is not None:
+            of_files = [warning for warning in of_files if not _is_settled(warning, inferred.study.conversions)]
         of_files = [self._add_effect(warning, model, in_cubes) for warning in of_files]
         explained = {table for warning in of_files if warning.kind == "split-tables" for table in warning.tables}
         outside = self._describe_outside({*in_cubes, *explained}, inferred)
@@ -197,8 +197,8 @@ class WarningFinder:
         self, reader: Reader, model: CubeModel, sources: Mapping[str, str], inferred: InferredApplication | None
     ) -> Iterator[ModelWarning]:
         tree = model.joins.at(sources)
-        if inferred is not None and inferred._study is not None:
-            roles = {table.profile.name: table for table in inferred._study.roles}
+        if inferred is not None and inferred.study is not None:
+            roles = {table.profile.name: table for table in inferred.study.roles}
         else:
             names = {join.table.name for join in tree.joins.values()} & self.files.tables.keys()
             roles = {name: self._find_roles(reader, name) for name in names}
@@ -342,12 +342,12 @@ class WarningFinder:
         """Yield the warnings about infinite numbers, and about totals in the main table that no load has checked."""
         main = tables[0].profile
         if inferred is not None:
-            totals: Sequence[str] = inferred._warnings
+            totals: Sequence[str] = inferred.warnings
         else:
             source = self.files.tables[main.name].source
             is_checked = source is None or "skip_totals" in FORMATS[format_of_files(source.format)].settings
             totals = [] if is_checked else [*describe_totals(reader, main)]
-        declarations = inferred._study.declarations.values() if inferred and inferred._study else ()
+        declarations = inferred.study.declarations.values() if inferred and inferred.study else ()
         of_orders = {remark for declared in declarations for remark in declared.remarks}
         for text in totals:
             yield ModelWarning("order" if text in of_orders else "total", text, (*_FACTS.findall(text),), (main.name,))

@@ -78,7 +78,7 @@ class MessagesAutoConfiguration:
         subjects = {declaration.kind.subject for declaration in declarations if not declaration.options.durable}
         messages = Messages(messenger, context.events, store, subjects)
         if subjects and core_of(context).is_node:
-            messages._held = []
+            messages.held = []
         context.events.listen(Started, lambda _: _refuse_hidden_listeners(context))
         return messages
 

@@ -34,7 +34,7 @@ class ColumnRights:
         """Raise a `QueryError` if a definition may read another column. Its maximum would show single values."""
         if not query.define:
             return
-        aggregations = getattr(self._cube, "_aggregations", None) or AGGREGATIONS  # a cube of user code has none
+        aggregations = getattr(self._cube, "aggregations", None) or AGGREGATIONS  # a cube of user code has none
         for name, body in list_reading_columns(query.definitions, aggregations):
             if len(body) != 1 or next(iter(body.values())) not in self._columns:
                 text = "under your cube rule, a definition uses levels and measures, or aggregates one listed column."
@@ -54,7 +54,7 @@ class ColumnRights:
         ]
         if problems:
             raise QueryError.of(problems)
-        return drillthrough._copy_with(columns=drillthrough.columns or self._columns)
+        return drillthrough.copy_with(columns=drillthrough.columns or self._columns)
 
     @cached_property
     def _open_names(self) -> set[str]:

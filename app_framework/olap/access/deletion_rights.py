@@ -65,8 +65,8 @@ def _hides_names(manager: Manager, principal: Principal | None, table: str) -> b
         return False
     hiding = (cube for cube in rules.by_cube if (part := rules.part(cube, principal)) and part.hide)
     return any(
-        table in manager._tables_behind(cube)
-        or any(source._list_used_columns(cube, table) is not None for source in manager._sources)
+        table in manager.tables_behind(cube)
+        or any(source.list_used_columns(cube, table) is not None for source in manager.sources)
         for cube in hiding
     )
 
@@ -78,7 +78,7 @@ def _list_shown(
         part = manager._rules.part(name, principal) if manager._rules else WHOLE
         if part is None or not may("POST", f"/cubes/{name}/query"):
             continue
-        if (cube := manager._find_local(name)) is not None:
+        if (cube := manager.find_local(name)) is not None:
             model = readable_model(cube.model, part) if part.hide else cube.model
             closed = list_unused_columns(model, {table})
             visible = {level.full_name for level in model.levels}
@@ -89,5 +89,5 @@ def _list_shown(
                 if join.table.name == table and not join.flat:
                     yield from (column for column in join.table.columns if (join.path, column) not in closed | hidden)
         elif not part.hide:  # only its data cubes know the columns of hidden names
-            for source in manager._sources:
-                yield from source._list_used_columns(name, table) or ()
+            for source in manager.sources:
+                yield from source.list_used_columns(name, table) or ()

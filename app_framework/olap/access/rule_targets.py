@@ -61,7 +61,7 @@ def _loses_protection(rules: Sequence[AccessRule], moved: AccessRule, method: st
     if not moved.leads(method, path) or any(rule.leads(method, path) for rule in naming):
         return False
     present = AccessRules(rules)
-    has_groups = not moved.groups or any(groups <= moved.groups for groups in present._list_groups(method, path))
+    has_groups = not moved.groups or any(groups <= moved.groups for groups in present.list_groups(method, path))
     return not has_groups or _is_lower(present.needs(method, path), moved.needs)
 
 

@@ -23,9 +23,9 @@ def check_user_change(manager: Manager, principal: Principal | None, change: Dat
         QueryError: an access rule protects the branch.
     """
     whole = manager.unrestricted()
-    protected = ProtectedData(whole._rules or CubeRules(), whole._tables_behind)
+    protected = ProtectedData(whole._rules or CubeRules(), whole.tables_behind)
     try:
-        check_change(Author(principal, is_direct=False), change, manager._access_rules, protected)
+        check_change(Author(principal, is_direct=False), change, manager.access_rules, protected)
     except (RestrictedChangeError, ViewerRouteError) as error:
         raise WriteRefusedError(str(error), "FORBIDDEN") from None
     except (ForbiddenError, UnauthenticatedError):

@@ -62,10 +62,10 @@ class JoinedChanges:
         if not joins:
             return True
         changes = changed.database.changes
-        branch = changed.view._branch
+        branch = changed.view.branch
         version = branch.state.base if branch else changed.view.version
         lasts = tuple(min(changes(join.table.name).last, version) for join in self._joins)
-        own = branch and (branch.state._changed if branch.state.follows and version >= changed.since else branch.state)
+        own = branch and (branch.state.changed if branch.state.follows and version >= changed.since else branch.state)
         if (is_allowed := self._checks.get(state := (changed.since, lasts, own))) is None:
             is_allowed = not any(self._is_joined(join, changed, run) for join in joins)
             is_settled = branch or all(changes(join.table.name).last <= version for join in joins)
@@ -75,7 +75,7 @@ class JoinedChanges:
 
     def _is_undisturbed(self, changed: ChangedRows) -> bool:
         """Return whether statements saw the earlier version, even if they ran beside a commit without a transaction."""
-        if changed.view._branch:  # it is always read in a transaction
+        if changed.view.branch:  # it is always read in a transaction
             return True
         changes = changed.database.changes
         return all(changed.are_known(name) and changes(name).first <= changed.view.version for name in self.tables)

@@ -67,7 +67,7 @@ class AggregateMaker:
         Raises:
             TooLargeError, ResultTooLargeError, EngineError: it cannot be made.
         """
-        if build.shape._arrays:
+        if build.shape.arrays:
             try:
                 return self._make_table(cursor, build, Attempt())
             except (EngineError, ResultTooLargeError, _TooManyElementsError) as error:
@@ -101,8 +101,8 @@ class AggregateMaker:
         changes = count_changes(database, joined)
         elements = 0
         with database.scratch(cursor) as table:
-            if shape._arrays:
-                bare = replace(shape, _arrays={})
+            if shape.arrays:
+                bare = replace(shape, arrays={})
                 groups = self._write_from_materialized(cursor, bare, table.version, build.old) or groups_of_rows(
                     bare, tree
                 )
@@ -151,7 +151,7 @@ class AggregateMaker:
         self, cursor: Cursor, shape: AggregateShape, version: int, attempt: Attempt
     ) -> tuple[str, int]:
         """Return the SQL of the groups over the rows, and the size of the arrays in which it may keep them."""
-        if shape._arrays or not attempt.may_rewrite:
+        if shape.arrays or not attempt.may_rewrite:
             return groups_of_rows(shape, self.model.joins), 0
         attempt.has_rewritten = True  # the statements that choose a rewrite may fail, too
         measures = tuple(measure for measure in self._list_measures(shape) if measure.stored_state is not None)
@@ -169,7 +169,7 @@ class _TooManyElementsError(Exception):
 def _count_elements(cursor: Cursor, shape: AggregateShape, groups: str) -> int:
     """Refuse too many elements before they are added up. `groups` is the SQL of the groups without their arrays."""
     lengths = (
-        " // ".join(quote(shape.parts[part.sql][1]) for part in array_sum.parts) for array_sum in shape._arrays.values()
+        " // ".join(quote(shape.parts[part.sql][1]) for part in array_sum.parts) for array_sum in shape.arrays.values()
     )
     total = " + ".join(f"coalesce(sum({length}), 0)" for length in lengths)
     if (count := int(str(cursor.rows(f"SELECT {total} FROM ({groups})")[0][0]))) > ELEMENTS_MAX:

@@ -36,7 +36,7 @@ def join_bridge(
     if len(ways) > 1:
         keys = " and ".join(f"{way} (as {'.'.join(join.path) or tree.base.name})" for way, join in ways)
         text = f"the key between {tree.base.name!r} and {name!r} is ambiguous: it may be {keys}. A bridge needs one."
-        return ModelProblem(place, "INVALID_BRIDGE", text, _is_ambiguous=True)
+        return ModelProblem(place, "INVALID_BRIDGE", text, is_ambiguous=True)
     [(reference, shared)] = ways
     parent = shared
     columns = reference.target_columns

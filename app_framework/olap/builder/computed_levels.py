@@ -114,7 +114,7 @@ class LevelComputer:
             return level
         of_day = computed.over(lambda operand: operand.of_day)
         probed = probe_level(self._database, level, DataType.parse("timestamp"), [of_day])
-        return replace(level, timed=probed.timed, _grain=probed._grain)
+        return replace(level, timed=probed.timed, grain=probed.grain)
 
     def _member(self, name: str, read: dict[str, Level]) -> Name:
         """Return the column with the members of a level, and add the level to `read`."""

@@ -115,9 +115,7 @@ class ModelBuilder:
             names.add(cube.name)
             self._reader.time_zone = cube.time_zone
             if table := self._database.tables.get(cube.base):
-                built.append(
-                    self._build_part(cube, cube._part_of, table) if cube._part_of else self._build(cube, table)
-                )
+                built.append(self._build_part(cube, cube.part_of, table) if cube.part_of else self._build(cube, table))
             else:
                 near = near_matches(cube.base, self._database.tables)
                 text = f"there is no table {cube.base!r}."
@@ -126,7 +124,7 @@ class ModelBuilder:
 
     def _build(self, cube: CubeDefinition, table: TableSchema) -> CubeModel:
         if cube.auto:
-            cube = derive_cube(cube, table._of_source, self._database.references)
+            cube = derive_cube(cube, table.of_source, self._database.references)
         if table.parts:
             cube = add_part_level(cube)
         rows, trees = self._with_trees(cube, self._rows_of(table))
@@ -134,7 +132,7 @@ class ModelBuilder:
         return _CubeBuilder(cube, self._database, self._aggregations, self._reader, rows, trees).build()
 
     def _expand_each(self, cube: CubeDefinition, rows: RowReader) -> CubeDefinition:
-        if all(measure._each in ("", cube.base) for measure in cube.measures):
+        if all(measure.each in ("", cube.base) for measure in cube.measures):
             return cube
         from app_framework.olap.builder.each import EachExpander  # few measures have it
 
@@ -279,8 +277,8 @@ class _CubeBuilder:
             for name in names:
                 aliases.setdefault(name, []).append(alias)
         elements = tuple(ElementLevel(one.name, one.elements) for one in cube.dimensions if one.elements)
-        outline = replace(outline, _aliases=aliases, _time_zone=cube.time_zone, _elements=elements)
-        model = replace(outline, measures=MappingProxyType(self._measures(outline, {})), _roles=roles)
+        outline = replace(outline, aliases=aliases, time_zone=cube.time_zone, elements=elements)
+        model = replace(outline, measures=MappingProxyType(self._measures(outline, {})), roles=roles)
         return self._check_elements(model) if elements else model
 
     def _check_elements(self, model: CubeModel) -> CubeModel:
@@ -296,7 +294,7 @@ class _CubeBuilder:
                 self.reader.problems.append(problem)
             else:
                 valid.append(ElementLevel(dimension.name, dimension.elements))
-        return replace(model, _elements=tuple(valid))
+        return replace(model, elements=tuple(valid))
 
     def _draft(self, measured: Origins) -> tuple[CubeModel, bool]:
         """Return the model with only these levels from measures, and whether it has no errors otherwise."""
@@ -400,7 +398,7 @@ class _CubeBuilder:
         if value is None:
             return None
         # Another engine gets the amounts of this node's tables as doubles.
-        amount = value.amount if keeps_amounts and not self.rows.tree.base._engine else None
+        amount = value.amount if keeps_amounts and not self.rows.tree.base.engine else None
         return Argument(*(amount or (value.sql, value.type))), value.columns
 
     def _aggregate_measure(

@@ -65,7 +65,7 @@ def check_repeated_sums(model: CubeModel, definitions: Iterable[MeasureDefinitio
     """Yield a problem for each aggregation that a join repeats, unless `each` says that this is meant."""
     for written in definitions:
         measure = model.measures.get(written.name)
-        if written._each or not isinstance(measure, AggregateMeasure):
+        if written.each or not isinstance(measure, AggregateMeasure):
             continue
         path = _find_repeated_path(measure)
         if _is_repeated(model, path):

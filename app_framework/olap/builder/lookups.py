@@ -62,7 +62,7 @@ class LookupBuilder:
         if len(latest) > 1:
             self._reader.add((*path, "by"), "INVALID_SHAPE", "only one column of a lookup can be `latest`.")
             return None
-        lookup = Lookup(table.name, found.name, known_keys, known, "".join(latest), _engine=table._engine)
+        lookup = Lookup(table.name, found.name, known_keys, known, "".join(latest), engine=table.engine)
         constraint = _build_unique_constraint(
             lookup, table, [column.name for _, column in known_keys], {*map(str, fixed)}
         )
@@ -86,7 +86,7 @@ class LookupBuilder:
             self._reader.add(path, "COLUMN_REQUIRED", text)
         elif column is None:
             near = near_matches(name, table.columns)
-            text = f"{table._explain_absence(name)}."
+            text = f"{table.explain_absence(name)}."
             self._reader.add(path, "UNKNOWN_COLUMN", text, near, word=name)
         return column
 

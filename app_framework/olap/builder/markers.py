@@ -38,7 +38,7 @@ def build_max_default(
         reader.add(path, "UNKNOWN_COLUMN", text, near_matches(default.column, table.columns), word=default.column)
     elif (kind := table.columns[default.column].type).family != level.type.family:
         reader.add(path, "TYPE_MISMATCH", f"{default} is {kind.name}, and level {level.name!r} is {level.type.name}.")
-    elif table._engine or base._engine:
+    elif table.engine or base.engine:
         text = "`max` needs the rows of the cube and of its table on the node, because an engine has no versions."
         reader.add(path, "NO_ROWS", text)
     elif table.parts and table.name != base.name:

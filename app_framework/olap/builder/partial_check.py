@@ -39,4 +39,4 @@ class PartialCheck:
 
 
 def _spell_out(cube: CubeDefinition) -> str:
-    return repr((cube.base, cube.calendars, cube.dimensions, cube.measures, cube._part_of))
+    return repr((cube.base, cube.calendars, cube.dimensions, cube.measures, cube.part_of))

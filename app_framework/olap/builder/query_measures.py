@@ -79,7 +79,7 @@ class DefinedMeasures:
         """
         if not query.define:
             return self.model, ()
-        zone = query.time_zone or self.model._time_zone
+        zone = query.time_zone or self.model.time_zone
         key = json.dumps([query.to_dict()["define"], zone], sort_keys=True, default=str)
         if (known := self._models.get(key)) is not None:
             return known
@@ -105,7 +105,7 @@ class DefinedMeasures:
             for name, part in parts.items()
             if name not in levels
         ]
-        positions = (elements.level.name for elements in self.model._elements)
+        positions = (elements.level.name for elements in self.model.elements)
         known = {name.casefold(): name for name in (*self.model.measures, *self.model.level_names, *positions)}
         for name, part in parts.items():
             if same := known.get(name.casefold()):
@@ -124,7 +124,7 @@ class DefinedMeasures:
             model = with_computed(model, [dimension for dimension in found if dimension is not None])
         declared = [definition for definition in read if definition is not None]
         if self.columns is not None:  # only its data cubes know their tables, and check `each` against them
-            declared = [replace(definition, _each="") for definition in declared]
+            declared = [replace(definition, each="") for definition in declared]
         model = builder.extended(model, declared)
         if builder.problems:
             return model, list(map(self._explained, builder.problems))
@@ -139,7 +139,7 @@ class DefinedMeasures:
         """Yield a problem for each column of a hidden field that a formula reads. Rules have removed theirs already."""
         hidden = find_hidden_columns(self.model)
         for name, measure in extended.measures.items():
-            part = calls.get(extended._find_owner(name))
+            part = calls.get(extended.find_owner(name))
             if part is not None and isinstance(measure, AggregateMeasure):
                 for _, column in sorted(measure.columns & hidden):
                     text = f"column {column!r} belongs to a hidden field, so a formula cannot read it."
@@ -196,9 +196,9 @@ def define_aliases(model: CubeModel, query: CubeQuery) -> CubeQuery:
     formulas = {
         name: {"formula": quote(own), **({"format": pattern} if (pattern := model.measures[own].format) else {})}
         for name in (*query.measures, *query.having)
-        if name not in query.define and (own := model._resolve_measure(name)) != name
+        if name not in query.define and (own := model.resolve_measure(name)) != name
     }
-    return query._copy_with(define={**query.define, **formulas}) if formulas else query
+    return query.copy_with(define={**query.define, **formulas}) if formulas else query
 
 
 def _convert_problem(problem: ModelProblem, unavailable: Mapping[str, str]) -> QueryProblem:

@@ -42,7 +42,7 @@ class SharedDimensions:
                 dimensions.append(own.pop(dimension.name))
             elif reached:
                 dimensions.append(replace(dimension, hierarchies=reached))
-        return replace(cube, dimensions=(*dimensions, *own.values()), _part_of=replace(part_of, shared=()))
+        return replace(cube, dimensions=(*dimensions, *own.values()), part_of=replace(part_of, shared=()))
 
     def list_unreached(self, part_of: PartOf) -> Iterator[ModelProblem]:
         """Yield a problem for each shared hierarchy that no part has, which is mostly a misspelt column."""
@@ -83,6 +83,6 @@ class SharedDimensions:
 def name_part(problem: ModelProblem, part: CubeDefinition) -> ModelProblem:
     """Return a problem that says in which part a shared column is ambiguous."""
     is_shared = problem.path[: len(part.path)] != part.path
-    if is_shared and problem._is_ambiguous:
+    if is_shared and problem.is_ambiguous:
         return replace(problem, message=f"in part {part.name!r}, {problem.message}")
     return problem

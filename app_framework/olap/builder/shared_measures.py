@@ -31,7 +31,7 @@ def check_shared_measures(models: Sequence[CubeModel]) -> Iterator[ModelProblem]
 
 
 def _find_whole(model: CubeModel) -> PartOf | None:
-    return model.definition._part_of if model.definition else None
+    return model.definition.part_of if model.definition else None
 
 
 def _find_shared(part_of: PartOf, models: Iterable[CubeModel]) -> dict[str, list[str]]:
@@ -40,6 +40,6 @@ def _find_shared(part_of: PartOf, models: Iterable[CubeModel]) -> dict[str, list
     for model in models:
         if (own := _find_whole(model)) is not None and own.whole == part_of.whole:
             aggregates = (name for name, measure in model.measures.items() if isinstance(measure, AggregateMeasure))
-            for name in dict.fromkeys(map(model._find_owner, aggregates)):
+            for name in dict.fromkeys(map(model.find_owner, aggregates)):
                 parts.setdefault(name, []).append(model.name)
     return {name: having for name, having in parts.items() if len(having) > 1}

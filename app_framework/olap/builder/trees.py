@@ -158,8 +158,8 @@ class TreeBuilder:
             *steps, name = parts
             if name in columns and (not steps or steps[-1] in (table.path[-1], table.table.name)):
                 return Name((table.path, name), (NODE, name), columns[name].type)
-            if name in table.table._unsupported:
-                raise UnresolvedNameError(table.table._explain_absence(name), ())
+            if name in table.table.unsupported:
+                raise UnresolvedNameError(table.table.explain_absence(name), ())
             reason = f"table {table.table.name!r} of the tree has no column {'.'.join(parts)!r}"
             raise UnknownColumnNameError(reason, near_matches(name, columns), ".".join(parts))
 

@@ -88,7 +88,7 @@ def is_computed_from_day(level: Level, calendar: Calendar) -> bool:
 
 def write_computed_periods(calendar: Calendar) -> str:
     """Write all periods that the expressions of the levels give, each with one of its days."""
-    lengths = [level._length for level in calendar.levels]
+    lengths = [level.length for level in calendar.levels]
     step = "day"
     if all(length and length.months for length in lengths):
         step = "month"

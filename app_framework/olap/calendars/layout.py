@@ -114,7 +114,7 @@ class Calendar:
     def unit(self) -> str:
         """The period of a row of an exact calendar, such as "month"."""
         finest = self.clock[-1]
-        return finest.part[0] if finest.part else finest._unit or "day"
+        return finest.part[0] if finest.part else finest.unit or "day"
 
     @property
     def has_all_days(self) -> bool:
@@ -188,7 +188,7 @@ def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) ->
         return (time,)
     if dates:
         return (min(dates, key=lambda level: (not level.timed, level != way, level.full_name)),)
-    if way.day is None and any(level._unit for level in levels) and (first_days := _choose_first_days(levels)):
+    if way.day is None and any(level.unit for level in levels) and (first_days := _choose_first_days(levels)):
         return (first_days,)
     parts = find_civil_parts(sorted(levels, key=lambda level: level.full_name))
     is_enough = bool(parts) and all(level in parts or decides(parts, level) for level in levels)
@@ -198,12 +198,12 @@ def _choose_clock(way: Level, levels: set[Level], moves: Sequence[DateShift]) ->
 
 def _choose_first_days(levels: set[Level]) -> Level | None:
     """Return the finest level whose members are the first days of periods, if these decide all other levels."""
-    finest = max(levels, key=lambda level: (("", *TRUNCATION_UNITS).index(level._unit), level.full_name))
+    finest = max(levels, key=lambda level: (("", *TRUNCATION_UNITS).index(level.unit), level.full_name))
     # A week may lie in two months, also if it is below them in a hierarchy.
-    whole = () if finest._unit == "week" else TRUNCATION_UNITS[: TRUNCATION_UNITS.index(finest._unit) + 1]
+    whole = () if finest.unit == "week" else TRUNCATION_UNITS[: TRUNCATION_UNITS.index(finest.unit) + 1]
 
     def is_decided(level: Level) -> bool:
-        unit = level.part[0] if level.part else level._unit
+        unit = level.part[0] if level.part else level.unit
         return follows((finest,), level) or (unit in whole and decides((finest,), level))
 
     is_computed = all(level.of_day and not level.timed for level in levels)
@@ -212,9 +212,9 @@ def _choose_first_days(levels: set[Level]) -> Level | None:
 
 def _choose_time(way: Level, levels: set[Level], moves: Sequence[DateShift]) -> Level | None:
     """Return the clock for levels that determine date and time: the finest of them if possible, else the exact time."""
-    times = [level for level in levels if level.timed and level._grain.determines_date and level.date == way.date]
+    times = [level for level in levels if level.timed and level.grain.determines_date and level.date == way.date]
     for time in sorted(filter(is_truncated, times), key=lambda candidate: (candidate != way, candidate.full_name)):
-        is_in_step = not any(move.period.seconds * SECOND_US % time._grain.step_us for move in moves if move.period)
+        is_in_step = not any(move.period.seconds * SECOND_US % time.grain.step_us for move in moves if move.period)
         if is_in_step and all(level == time or decides((time,), level) for level in levels):
             return time
     return min((time.day for time in times if time.day), key=lambda day: day.full_name, default=None)

@@ -51,7 +51,7 @@ class ModelVersions:
     ) -> None:
         self._built = model
         self._outside = outside
-        self._roles = model._roles  # those that the survey of the start has found
+        self._roles = model.roles  # those that the survey of the start has found
         self._database = database
         self._rebuild = rebuild
         self._tables = self._roles.tables if self._roles else frozenset()

@@ -206,7 +206,7 @@ class CalendarReader:
         members = None
         days = None
         is_newest = self.branch == MASTER and not self.view.sources
-        if (is_newest or self.view._branch) and (known := self.cache.members.get(name)):
+        if (is_newest or self.view.branch) and (known := self.cache.members.get(name)):
             changed = ChangedRows(database, known.hold.version, self.view)
             members = reader.correct(known.members, changed) if changed.is_readable else None
             days = known.days if members == known.members else None
@@ -265,7 +265,7 @@ def _filter_days(cursor: Cursor, days: DayTable, filters: Sequence[Condition]) -
 def _name_calendar(plan: QueryPlan, source: CalendarSource, valued: Sequence[AggregateMeasure]) -> Hashable:
     """Return everything but the data on which the rows of a calendar depend."""
     measures = tuple((measure.name, measure.kind, measure.sql) for measure in valued)
-    return plan._roles, plan.time_zone, source.calendar, source.facts.held(plan.conditions), measures
+    return plan.roles, plan.time_zone, source.calendar, source.facts.held(plan.conditions), measures
 
 
 def _plan_groups(

@@ -96,8 +96,8 @@ class CubeReader(ABC):
         A `bounded` statement stops one row after the largest result. `counted` is explained at `write_sql`.
         """
         rows_max = self._cube.rows_max
-        if plan._roles is not None:
-            self._models.check(cursor, view, query.branch, plan._roles)
+        if plan.roles is not None:
+            self._models.check(cursor, view, query.branch, plan.roles)
         with ExitStack() as inputs:
             plan = self.find_nodes(cursor, view, plan, query)
             plan, caches = self._optimize(inputs, cursor, view, plan, query.branch, attempt)
@@ -156,7 +156,7 @@ class CubeReader(ABC):
 
     def open_rows(self, stream: RowStream, view: DataView, plan: RowPlan, query: CubeQuery) -> RowSet:
         """Return the rows of a cell."""
-        with stream._borrow_cursor() as cursor:
+        with stream.borrow_cursor() as cursor:
             # Unknown nodes are refused, and the columns may have nodes too.
             found = self.find_nodes(cursor, view, replace(plan.cell, joins=plan.joins), query)
         cell = replace(plan.cell, tree=found.tree)
@@ -238,7 +238,7 @@ class CubeReader(ABC):
     ) -> CellStream:
         stream.use_time_zone(plan.time_zone)
         with ExitStack() as inputs:
-            with stream._borrow_cursor() as cursor:
+            with stream.borrow_cursor() as cursor:
                 prepared = inputs.enter_context(
                     self.prepare(cursor, view, plan, query, attempt, bounded=True, counted=True)
                 )

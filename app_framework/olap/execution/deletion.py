@@ -65,9 +65,9 @@ def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:
     filters = {name: _copy_filter(body) for name, body in where.items()}
     keys = _list_keys(table, listed)
     if keys is None:
-        return Delete(table.name, Condition(sql, parameters, _where=filters))
+        return Delete(table.name, Condition(sql, parameters, where=filters))
     is_exact = len(where) == len(table.key)
-    condition = KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact, _where=filters)
+    condition = KeyCondition(sql, parameters, columns=table.key, keys=keys, is_exact=is_exact, where=filters)
     return Delete(table.name, condition)
 
 

@@ -68,7 +68,7 @@ async def _change_branch(request: Request, manager: Manager, cube: str, change: 
     author = Author(principal_of(request))
     database = await _find_database(request)
     logging = describe_logging(database, change.name) if database else {}
-    if forwarder := manager._find_forwarder(cube):
+    if forwarder := manager.find_forwarder(cube):
         versions = await forwarder.forward_branch_change(change, author)
     else:
         versions = await change_local_branch(manager, cube, change, author)

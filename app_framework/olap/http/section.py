@@ -65,7 +65,7 @@ class CubesSection(StudioSection):
         manager = self._manager()
         names = widest_first(manager)
         first_page = self._pages.overview or self._pages.url
-        return [_build_cube_item(name, manager._outline(name), base_url, first_page(name)) for name in names]
+        return [_build_cube_item(name, manager.outline(name), base_url, first_page(name)) for name in names]
 
 
 def _build_discovery_url(cube: str) -> str:
@@ -165,4 +165,4 @@ def widest_first(manager: Manager, access: AccessCheck | None = None) -> list[st
         access: leaves out the cubes that the reader may not see.
     """
     names = [name for name in manager.cubes if access is None or access.allows("GET", f"/cubes/{name}")]
-    return sorted(names, key=lambda name: manager._heading(name).get("kind") != "query cube")
+    return sorted(names, key=lambda name: manager.heading(name).get("kind") != "query cube")

@@ -81,7 +81,7 @@ class Reload:
         least = dict(query.min_version)
         for node, version in self._versions[key].items():
             least[node] = max(version, least.get(node, 0))
-        return query._copy_with(min_version=least)
+        return query.copy_with(min_version=least)
 
     async def extend_scope(self, scope: Mapping[str, Any]) -> dict[str, Any]:
         """Return the same for the fields that the queries of a period share."""
@@ -94,7 +94,7 @@ class Reload:
         """Return the versions that a query can name. If their node is gone, a page is better served by another one."""
         is_comparison = uses_branch_level(query)
         versions = {key: version for key, version in signal.versions.items() if is_comparison or "@" not in key}
-        named = query._copy_with(min_version=versions)
+        named = query.copy_with(min_version=versions)
         with suppress(ServiceUnavailableError, UserError):
             cube = self.manager._route_query(self.cube, query)
             await catch_up(cube, named)

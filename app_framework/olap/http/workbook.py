@@ -117,7 +117,7 @@ def workbook_of_rows(rows: RowSet, scope: Sequence[tuple[str, str]] = ()) -> byt
             for row in piece:
                 sheet.write(row)
         counts = [("rows of the cell", str(rows.count)), ("rows here", str(sheet.line))]
-        hints = [("hint", _fit_text(hint, "a hint")) for hint in rows._hints]
+        hints = [("hint", _fit_text(hint, "a hint")) for hint in rows.hints]
         book.add_origin(rows.cube, rows.versions, [*scope, *counts, *hints, *map(_describe_missing, rows.missing)])
     return book.content
 

@@ -84,7 +84,7 @@ class ExpressionReader:
 
     def check_doubts(self, table: TableSchema, column: str, use: ColumnUse, path: ConfigurationPath) -> None:
         """Refuse a use of a column whose files leave a doubt."""
-        doubts = [doubt for doubt in table._doubts if doubt.column == column and doubt.forbids(use)]
+        doubts = [doubt for doubt in table.doubts if doubt.column == column and doubt.forbids(use)]
         for doubt in doubts:
             text = f"table {table.name!r} cannot be read: {str(doubt).rstrip('.')}."
             if self.without:  # the author of a query must not see the rows that a doubt quotes
@@ -103,7 +103,7 @@ class ExpressionReader:
     def check_constraint(self, constraint: ModelConstraint, path: ConfigurationPath, code: str) -> None:
         """Refuse a model whose rows violate a constraint. The problem has the code and examples."""
         # The rows in an engine may change at any time, so each query checks them.
-        if not self.checks_rows or any(self.database.tables[table]._engine for table in constraint.tables):
+        if not self.checks_rows or any(self.database.tables[table].engine for table in constraint.tables):
             return
         try:
             violations = [str(row[0]) for row in core_of(self.database).submit_stored(constraint.sql).result()]
@@ -125,7 +125,7 @@ class ExpressionReader:
         is_ambiguous: bool = False,
     ) -> None:
         """Add a problem. One that several cubes share, such as the wrong base of their schema, is added once."""
-        problem = ModelProblem(path, code, message, tuple(near), of_key, word, _is_ambiguous=is_ambiguous)
+        problem = ModelProblem(path, code, message, tuple(near), of_key, word, is_ambiguous=is_ambiguous)
         if problem not in self.problems:
             self.problems.append(problem)
 

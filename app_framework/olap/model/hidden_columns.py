@@ -38,7 +38,7 @@ def find_hidden_columns(model: CubeModel) -> set[ColumnKey]:
     """
     fields = [*list_field_columns(model)]
     hidden: set[ColumnKey] = set()
-    spare = {level.name for level in model.levels if model._is_spare(level)}
+    spare = {level.name for level in model.levels if model.is_spare(level)}
     for group in (fields, [field for field in fields if field.is_plain and field.name not in spare]):
         shown = {column for field in group if field.visible for column in field.columns}
         others = {column for field in group if not field.visible for column in field.columns}

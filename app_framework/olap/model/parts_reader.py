@@ -48,7 +48,7 @@ class PartsReader(ShapeReader):
         shared = {key: body for key, body in dimensions.items() if key not in measured}
         bases = tuple((part.name, part.base) for part in parts)
         part_of = PartOf(name, bases, shared_measures=self._read_shared_measures(entries, path), path=path)
-        parts = [replace(part, _part_of=self._share(part_of, part.name, shared, path, bodies)) for part in parts]
+        parts = [replace(part, part_of=self._share(part_of, part.name, shared, path, bodies)) for part in parts]
         replication = entries.get("replication", REPLICATIONS[0])
         if replication not in REPLICATIONS:
             self.add((*path, "replication"), "INVALID_SHAPE", f"`replication` is one of {', '.join(REPLICATIONS)}.")

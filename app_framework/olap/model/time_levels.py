@@ -19,7 +19,7 @@ def is_date(level: Level) -> bool:
 
 def is_truncated(level: Level) -> bool:
     """Return whether the members of a level are times that are rounded down within their day, as to the hour."""
-    return level.timed and level._grain.is_truncated
+    return level.timed and level.grain.is_truncated
 
 
 def is_start(level: Level) -> bool:
@@ -27,7 +27,7 @@ def is_start(level: Level) -> bool:
 
     A month before 29 February is not the last day of January.
     """
-    return level.type.family in TIMES and not level._is_last_day
+    return level.type.family in TIMES and not level.is_last_day
 
 
 def is_above(level: Level, other: Level) -> bool:
@@ -56,7 +56,7 @@ def is_in_calendar(level: Level, way: Level) -> bool:
         return level.dimension == way.dimension
     if level.date != way.date:
         return is_above(level, way) and bool(level.date)
-    return way.timed or not level.timed or is_date(level) or level._grain.determines_date
+    return way.timed or not level.timed or is_date(level) or level.grain.determines_date
 
 
 def is_sliced_apart(level: Level, way: Level) -> bool:
@@ -121,7 +121,7 @@ def find_length(level: Level) -> Period | None:
     """Return the length of each member of a level without a level of the date below it; None if it is unknown."""
     if level.period.months:
         return Period(f"P{level.period.months}M", level.period.months, 0, 0)
-    return level._length if level.day is None else None
+    return level.length if level.day is None else None
 
 
 def count_members(level: Level, period: Period) -> int:
@@ -151,7 +151,7 @@ def is_placed(path: Sequence[Level]) -> bool:
     """Return whether each member of a path is one period of a calendar. A month is not without its year."""
     top = path[0]
     way = path[-1]
-    if not way.date or way._names_period or determines_time(path) or list_from_day(path):
+    if not way.date or way.names_period or determines_time(path) or list_from_day(path):
         return bool(way.date)
     comes_again = top.part is not None and top.part[0] not in ("year", "isoyear")
     # A level that is alone in its hierarchy, such as the weekday of a calendar table, may come again as well.
@@ -163,7 +163,7 @@ def is_placed(path: Sequence[Level]) -> bool:
 def has_one_length(path: Sequence[Level]) -> bool:
     """Return whether the members of a path are computed periods of one length, without a level of the date."""
     way = path[-1]
-    return way.day is None and way._length is not None and (way._names_period or len(path) > way.ordinal)
+    return way.day is None and way.length is not None and (way.names_period or len(path) > way.ordinal)
 
 
 def decides(path: Sequence[Level], level: Level) -> bool:
@@ -177,7 +177,7 @@ def decides(path: Sequence[Level], level: Level) -> bool:
         return True
     if follows(path, level):
         return True
-    if any(not level.timed or not level._grain.step_us % other._grain.step_us for other in filter(is_truncated, path)):
+    if any(not level.timed or not level.grain.step_us % other.grain.step_us for other in filter(is_truncated, path)):
         return True
     dates = [other for other in path if is_date(other)]
     if dates or len(find_civil_parts(path)) > len(ABOVE["day"]):
@@ -196,7 +196,7 @@ def follows(path: Sequence[Level], level: Level) -> bool:
 
 def divides(level: Level, way: Level) -> bool:
     """Return whether a level of times is finer than another level, in its hierarchy or in another one."""
-    if level == way or not (level.type.family in TIMES or level._grain.determines_date or level._names_period):
+    if level == way or not (level.type.family in TIMES or level.grain.determines_date or level.names_period):
         return False
     if place_of(level) == place_of(way):
         return level.ordinal > way.ordinal
@@ -208,7 +208,7 @@ def is_counted_within(level: Level, way: Level) -> bool:
 
     No other year has 2024-03, but each has a third month.
     """
-    return is_above(way, level) and level._names_period
+    return is_above(way, level) and level.names_period
 
 
 def order_in_time(level: Level, path: Sequence[Level] = ()) -> LevelOrder:

@@ -166,7 +166,7 @@ class DistinctBitmaps:
         if not statistics:
             return {}
         wanted = (_ROWS, *dict.fromkeys(statistics))
-        key = rewriter.view._state, wanted
+        key = rewriter.view.state, wanted
         if (values := self._recent.get(key)) is not None:
             return values
         try:
@@ -197,7 +197,7 @@ class DistinctBitmaps:
         if missing := [statistic for statistic in wanted if statistic not in values]:
             values |= _read(run, tree, missing)
             changes_max = changes + CHANGED_SHARE_MAX * (values[_ROWS] or 0)
-            if not (view.sources or view._branch):
+            if not (view.sources or view.branch):
                 for statistic in missing:
                     self._findings.keep(statistic, _Finding(view.version, values[statistic], changes_max))
         return values

@@ -85,7 +85,7 @@ class ColumnTexts:
     def find(self, run: Run, view: DataView, column: TextColumn) -> frozenset[str] | None:
         """Return all texts of a column in a view, and perhaps others. Return None if that is not certain."""
         table = column.join.table.name
-        branch = view._branch
+        branch = view.branch
         version = branch.state.base if branch else view.version
         if version < core_of(self._database).snapshots.opened:  # nothing is known about changes before that
             return None
@@ -103,7 +103,7 @@ class ColumnTexts:
 
     def _prove(self, run: Run, view: DataView, table: str, column: str) -> _Proof:
         """Return a proof whose newest version of the table is at least that of the view, or one without texts."""
-        version = view._branch.newest if view._branch else view.version
+        version = view.branch.newest if view.branch else view.version
         known = self._proofs.get((table, column))
         texts = None
         if known is not None and known.texts is None:

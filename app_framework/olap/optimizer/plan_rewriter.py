@@ -35,7 +35,7 @@ class PlanRewriter:
         totals = self._rewrite_scans(_plan_totals(plan))
         rewritten = tuple(dict.fromkeys([*details.rewritten, *totals.rewritten]))
         array_bits = min(filter(None, [details.array_bits, totals.array_bits]), default=0)
-        return replace(details, totals=plan.totals, rewritten=rewritten, array_bits=array_bits, _totals_plan=totals)
+        return replace(details, totals=plan.totals, rewritten=rewritten, array_bits=array_bits, totals_plan=totals)
 
     def keep_top_cells(self, plan: QueryPlan) -> QueryPlan:
         """Return the plan with filters that its requested detail rows pass, or the same plan. They falsify totals."""

@@ -83,7 +83,7 @@ def _explain_ratios(model: CubeModel, walk: Cumulative, additivity: Additivity) 
     seen = {walk.of}
     while left:
         measure = _find_read_measure(model, left.pop(), walk.level)
-        name = repr(model._find_owner(measure.name))
+        name = repr(model.find_owner(measure.name))
         if isinstance(measure, AggregateMeasure) and measure.kind in _STATISTICS:
             return (
                 f"{name} is computed by `{measure.kind}`. For its value over the window, take `cumulative` of {name}"
@@ -117,7 +117,7 @@ def _find_read_measure(model: CubeModel, name: str, way: Level) -> Measure:
 
 
 def _explain_part(model: CubeModel, measure: Measure, level: Level, *, is_divided: bool, is_merged: bool) -> str:
-    name = repr(model._find_owner(measure.name))
+    name = repr(model.find_owner(measure.name))
     if isinstance(measure, AggregateMeasure):
         if _is_repeated(model, measure, level):
             return f"{name} has no level {level.name!r} and repeats one value. Run along a level that it has."
@@ -171,7 +171,7 @@ def _explain_parents(measure: Measure, walk: Cumulative, shown: Sequence[Level],
 
 def _is_repeated(model: CubeModel, measure: AggregateMeasure, level: Level) -> bool:
     """Return whether `replication` repeats the value of a measure for each member of a level."""
-    foreign = (model._foreign_levels.get(application, ()) for application in measure.applications)
+    foreign = (model.foreign_levels.get(application, ()) for application in measure.applications)
     return level.full_name in measure.lacks and not level.derived and not any(level.full_name in own for own in foreign)
 
 

@@ -91,7 +91,7 @@ def _find_dates_below(condition: Condition, walk: Walk) -> Between | None:
         condition = Predicate(read_by(condition)[0], condition.hull)
     if not isinstance(condition, Predicate) or not divides(condition.level, walk.level):
         return None
-    if condition.level._names_period and condition.level.type.family not in TIMES:
+    if condition.level.names_period and condition.level.type.family not in TIMES:
         return None  # texts such as 03/2024 are not in the order of time
     dates = condition.filter
     if isinstance(dates, In) and dates.members and None not in dates.members:

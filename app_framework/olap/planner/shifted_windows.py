@@ -127,5 +127,5 @@ class _ShiftMover:
 
 def _count_months(level: Level) -> int:
     """Return the number of months in each member of a level, 0 if they differ or are unknown."""
-    length = find_length(level) or level._length
-    return UNIT_MONTHS.get(level.part[0] if level.part else level._unit) or (length.months if length else 0)
+    length = find_length(level) or level.length
+    return UNIT_MONTHS.get(level.part[0] if level.part else level.unit) or (length.months if length else 0)

@@ -23,7 +23,7 @@ async def change_local_branch(
     found = manager.cube(cube)
     if not isinstance(found, Cube) or found.outside is not None:
         raise WriteRefusedError(f"Cube {cube!r} has no branches, because its rows are not in the database.", "CONFLICT")
-    if manager._is_distributed(cube):
+    if manager.is_distributed(cube):
         text = f"Cube {cube!r} is a data cube. Change branches through its query cube, which reaches all nodes."
         raise WriteRefusedError(text, "CONFLICT")
     core = core_of(found.database)

@@ -223,9 +223,9 @@ class SideBySide(FrameworkCube):
         coordinates = dict(cell.coordinates)
         if BRANCH_LEVEL in coordinates:
             name = coordinates.pop(BRANCH_LEVEL)
-            if name not in select_branches(query._copy_with(levels=(BRANCH_LEVEL,)), [str(name)]):
+            if name not in select_branches(query.copy_with(levels=(BRANCH_LEVEL,)), [str(name)]):
                 raise refuse(f"coordinates.{BRANCH_LEVEL}", f"{name!r} is not a branch that `where` keeps.")
-            query = query._copy_with(where={**query.where, BRANCH_LEVEL: In((name,))})
+            query = query.copy_with(where={**query.where, BRANCH_LEVEL: In((name,))})
         (part,) = self._split(query)
         least = pick_versions(query.min_version, MASTER) if part.branch == MASTER else {}
         return replace(
@@ -240,9 +240,9 @@ class SideBySide(FrameworkCube):
     async def _catch_up(self, query: CubeQuery) -> None:
         """Wait for the commits that a query must see. The version of a plain node may be that of any branch."""
         least = query.min_version
-        await catch_up(self.cube, query._copy_with(branch=BRANCH_LEVEL, min_version=pick_versions(least, MASTER)))
+        await catch_up(self.cube, query.copy_with(branch=BRANCH_LEVEL, min_version=pick_versions(least, MASTER)))
         for name in self._list_branches():
-            await catch_up(self.cube, query._copy_with(branch=name, min_version=pick_versions(least, name)))
+            await catch_up(self.cube, query.copy_with(branch=name, min_version=pick_versions(least, name)))
 
     async def _prepare(self, query: CubeQuery) -> CellSet | None:
         """Wait for the changes that a query must see. For `fresh`, return a result of the nodes that have them."""
@@ -256,7 +256,7 @@ class SideBySide(FrameworkCube):
     ) -> dict[str, CellSet]:
         """Return the result of each branch at one moment. Start again if a version, branch or replica goes away."""
         if fresh is not None:
-            query = query._copy_with(min_version=fresh.versions)
+            query = query.copy_with(min_version=fresh.versions)
         for attempts_left in reversed(range(ATTEMPTS_MAX)):
             with self._keep_versions():
                 parts = self._pin(query)
@@ -284,7 +284,7 @@ class SideBySide(FrameworkCube):
         """Run the query of one branch in the time that is left."""
         if (left_s := deadline_s - loop_time_s()) > 0:
             with self._locating(query), suppress(QueryTimeoutError):
-                return await ask(part._copy_with(timeout=left_s))
+                return await ask(part.copy_with(timeout=left_s))
         raise QueryTimeoutError(query.timeout_s)
 
     def _keep_versions(self) -> AbstractContextManager[None]:
@@ -294,7 +294,7 @@ class SideBySide(FrameworkCube):
         found = self._find_versions(query)
         if len(found) == 1:  # there is nothing to agree with, and engines take no version
             return [found[0][0]]
-        return [part._copy_with(version=part.version or versions or None) for part, versions in found]
+        return [part.copy_with(version=part.version or versions or None) for part, versions in found]
 
     def _find_versions(self, query: CubeQuery) -> list[tuple[CubeQuery, Mapping[str, int]]]:
         """Return the query of each branch with the versions that it would read now."""
@@ -305,7 +305,7 @@ class SideBySide(FrameworkCube):
             found = list[tuple[CubeQuery, Mapping[str, int]]]()
             for part in self._split(query):
                 if found and not part.min_version:  # prefer the same replicas, because others may lag
-                    part = part._copy_with(min_version=dict.fromkeys(found[0][1], 0))  # noqa: PLW2901
+                    part = part.copy_with(min_version=dict.fromkeys(found[0][1], 0))  # noqa: PLW2901
                 with self._locating(query):
                     found.append((part, self.cube.versions(part)))
             if database is None or database.version == before:
@@ -326,7 +326,7 @@ class SideBySide(FrameworkCube):
                 raise refuse("version", f"it lacks branch {name!r}. Pass the `versions` of an answer with this branch.")
             least = pick_versions(query.min_version, MASTER) | pick_versions(query.min_version, name)
             # A query cube has waited for them in `_catch_up`. Now they only choose among its replicas.
-            parts.append(part._copy_with(min_version=least if isinstance(self.cube, Cube) else dict.fromkeys(least, 0)))
+            parts.append(part.copy_with(min_version=least if isinstance(self.cube, Cube) else dict.fromkeys(least, 0)))
         return parts
 
     @contextmanager
@@ -345,4 +345,4 @@ class SideBySide(FrameworkCube):
 
 def _probe_master(query: CubeQuery) -> CubeQuery:
     """Return the query for the columns and warnings of a result, without its rows."""
-    return narrow_query(query, MASTER)._copy_with(limit=0, totals="none")
+    return narrow_query(query, MASTER).copy_with(limit=0, totals="none")

@@ -53,7 +53,7 @@ def narrow_query(query: CubeQuery, branch: str) -> CubeQuery:
     version = query.version
     if isinstance(version, int) and BRANCH_LEVEL in query.levels:
         raise refuse("version", "each branch has its own version. Pass the `versions` of an answer.")
-    part = query._copy_with(
+    part = query.copy_with(
         branch=branch,
         where={name: filter_ for name, filter_ in query.where.items() if name != BRANCH_LEVEL},
         version=(pick_versions(version, branch) or None) if isinstance(version, Mapping) else version,
@@ -68,7 +68,7 @@ def narrow_query(query: CubeQuery, branch: str) -> CubeQuery:
         left = max(0, top.count - query.offset)
         top = None
         limit = left if limit is None else min(left, limit)
-    return part._copy_with(
+    return part.copy_with(
         levels=_drop_level(query.levels),
         all_members=_drop_level(query.all_members),
         order=tuple(order for order in query.orders if order.by != BRANCH_LEVEL),

@@ -50,7 +50,7 @@ async def is_migrated_first(settings: DatabaseSettings, migrations: Migrations, 
         if file is not None and not file.exists():
             missing = migrations.all()
         else:
-            missing = await migrations._list_runnable() if migrate == "on-start" else await migrations.missing()
+            missing = await migrations.list_runnable() if migrate == "on-start" else await migrations.missing()
     except (SQLAlchemyError, ServiceUnavailableError, OSError) as error:
         reason = str(getattr(error, "orig", None) or error).strip().partition("\n")[0]
         _logger.warning(

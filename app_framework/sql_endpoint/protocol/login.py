@@ -104,7 +104,7 @@ class CubeLogin:
     ) -> tuple[Principal, LoginCheck]:
         """Return the user, and the check that has admitted them."""
         try:
-            if self._credentials is not None and (self._method != "auto" or self._credentials._offers_scram(user)):
+            if self._credentials is not None and (self._method != "auto" or self._credentials.offers_scram(user)):
                 found = await self._check_proof(authorization, self._credentials, user, client)
             elif self._method == "scram-sha-256":
                 hint = "Set sql-endpoint.authentication to auto."
@@ -127,10 +127,10 @@ class CubeLogin:
     ) -> tuple[Principal, LoginCheck]:
         proof = await client.ask_for_proof()
         try:
-            principal, verifier = await credentials._authenticate_proof(user, proof)
+            principal, verifier = await credentials.authenticate_proof(user, proof)
         except UnauthenticatedError as wrong:
             # The client may have a token that the node knows only by its hash, such as one of `af login`.
-            if self._method != "auto" or (self._sessions is None and not credentials._has_hashed_tokens):
+            if self._method != "auto" or (self._sessions is None and not credentials.has_hashed_tokens):
                 raise
             try:
                 password = await client.ask_for_password()

@@ -31,7 +31,7 @@ def list_tables(manager: Manager, cube: str, access: AccessCheck) -> dict[str, P
     parts = [*_find_parts(manager, cube)]
     tables = {}
     for part in parts:
-        has_other_nodes = manager._find_forwarder(part.name) is not None
+        has_other_nodes = manager.find_forwarder(part.name) is not None
         for name in sorted(tables_behind(part.model, {})):
             if access.may("GET", f"/database/tables/{name}/rows"):
                 schema = part.database.tables[name]
@@ -60,11 +60,11 @@ def may_plan(manager: Manager, cube: str, access: AccessCheck) -> bool:
 
 def _find_parts(manager: Manager, cube: str) -> Iterator[Cube]:
     """Yield the cubes over this node's database that have the rows of a cube. A declared query cube has none."""
-    if manager._is_distributed(cube):  # its branches belong to all nodes of its query cube
+    if manager.is_distributed(cube):  # its branches belong to all nodes of its query cube
         return
-    parts = None if manager._find_local(cube) else manager.describe(cube).get("parts")
+    parts = None if manager.find_local(cube) else manager.describe(cube).get("parts")
     for name in parts if isinstance(parts, list | tuple) else [cube]:
-        found = manager._find_local(name)
+        found = manager.find_local(name)
         if found is not None and found.outside is None:
             yield found
 

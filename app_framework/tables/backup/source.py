@@ -52,14 +52,14 @@ class TableBackups(BackupSource):
     @override
     async def list_names(self) -> Sequence[str]:
         return [
-            record.name for record in await self._tables._list_with_logs() if record.settings.on_split == "consistent"
+            record.name for record in await self._tables.list_with_logs() if record.settings.on_split == "consistent"
         ]
 
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         await self.list_names()  # until the node has joined its cluster, every name would look unknown
         await self._tables.find(name := _permit(name))
-        if loss := self._tables._owned.describe_loss(name):
+        if loss := self._tables.owned.describe_loss(name):
             raise ServiceUnavailableError(loss)
         content = await self._write_entries(name, position, path)
         if damage := await asyncio.to_thread(find_damage, path, check_pages):
@@ -92,9 +92,9 @@ class TableBackups(BackupSource):
         return None
 
     @override
-    async def _replace_rows(self, name: str, files: Sequence[Path], table: str) -> Sequence[str]:
+    async def replace_rows(self, name: str, files: Sequence[Path], table: str) -> Sequence[str]:
         if not is_log(name):
-            return await super()._replace_rows(name, files, table)
+            return await super().replace_rows(name, files, table)
         if self._log_store is None or self._log_store.restore_rows is None:
             raise RestoreTargetError(name, "this application has no table with `copies: all` and no source")
         from app_framework.database.feeding.log_store import ALL_TABLES
@@ -123,8 +123,8 @@ class TableBackups(BackupSource):
         return sum(sizes[name][1] for sizes in self._tables.sizes.values() if name in sizes)
 
     @override
-    async def _list_deleted_ids(self) -> set[str]:
-        if not self._tables._is_open:
+    async def list_deleted_ids(self) -> set[str]:
+        if not self._tables.is_open:
             return set()
         shared = self._databases.registry  # without a cluster, tables have a store of their own
         return await list_deleted_ids(
@@ -132,7 +132,7 @@ class TableBackups(BackupSource):
         )
 
     @override
-    def _is_deleted(self, name: str) -> bool:
+    def is_deleted(self, name: str) -> bool:
         return name not in self._tables.records
 
 

@@ -43,7 +43,7 @@ class MessageTester:
         self._contexts = (context, *others)
         self._failures: list[Exception] = []
         for node_context in self._contexts:
-            node_context[Messages]._observers.append(self.published.append)
+            node_context[Messages].observers.append(self.published.append)
             for listeners in node_context.all(Listeners):
                 listeners.observers.append(self._failures.append)
 
@@ -137,7 +137,7 @@ async def _list_dead(context: ApplicationContext) -> list[str]:
 
 
 def _find_durable_events(context: ApplicationContext) -> DurableEvents | None:
-    if context[Messages]._store is None:
+    if context[Messages].store is None:
         return None
     from app_framework.outbox.service import DurableEvents  # it needs SQLAlchemy
 

@@ -53,7 +53,7 @@ class ProjectFiles:
             UserError: if a file cannot be copied.
         """
         with suppress(Exception):  # the start raises it again
-            context._load_configuration()
+            context.load_configuration()
         environment = context.environment
         inputs = (options.properties, options.environ, [argument.partition("=")[2] for argument in options.arguments])
         given = tuple(_list_texts(inputs))
@@ -174,7 +174,7 @@ def _list_project_settings(environment: Environment) -> dict[KeyPath, Setting]:
     """Return the settings from files and defaults. A list is one setting, because sources replace it as a whole."""
     own_models = [model for model in environment.models if not model.__module__.startswith("app_framework.")]
     found: dict[KeyPath, Setting] = {}
-    for key, setting in environment._list_effective(own_models).items():
+    for key, setting in environment.list_effective(own_models).items():
         if setting.origin.path is not None or setting.source.startswith("default"):
             path = segments(key)
             lists = (path[:at] for at, step in enumerate(path) if step.isdigit())

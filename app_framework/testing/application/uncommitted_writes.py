@@ -34,7 +34,7 @@ class UncommittedWrites:
     """
 
     def __init__(self, database: SqlDatabase, feeds: Iterable[SqlTableFeed], views: Collection[str]) -> None:
-        shared = database._bound_to
+        shared = database.bound_to
         self._shared = shared.sync_connection if isinstance(shared, AsyncConnection) else shared
         self._feeds = [(feed, _list_words(feed.source_name["sql"])) for feed in feeds]
         self._views = {name.lower() for name in views}

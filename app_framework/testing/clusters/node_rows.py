@@ -51,7 +51,7 @@ def read_node_rows(context: ApplicationContext, branch: str) -> NodeRows:
     cubes: list[NodeCube] = []
     if manager:
         for name in manager.unrestricted().cubes:
-            cube = manager.unrestricted()._find_local(name)
+            cube = manager.unrestricted().find_local(name)
             data = data_cubes.get(name)
             if cube is None or cube.outside is not None or (data is not None and data.state != "joined"):
                 continue

@@ -27,7 +27,7 @@ def run_node(folder: Path, ready_file: Path) -> int:
         profiles=launch["profiles"], environ=launch["environ"], properties=launch["properties"], manage_logging=True
     )
     try:
-        context._run_in_new_loop(_serve(context, folder / "status.json", ready_file))
+        context.run_in_new_loop(_serve(context, folder / "status.json", ready_file))
     except Exception as error:  # the test shows the text
         sys.stderr.write(context.failure(error).to_text())
         return 1

@@ -259,12 +259,12 @@ class SimulatedCluster(ApplicationCluster):
             with self.machine.awaiting_outside():
                 loop.run_ready()
                 stops = [
-                    loop.create_task(as_application(life.context._close)(), context=life.variables) for life in lives
+                    loop.create_task(as_application(life.context.shut_down)(), context=life.variables) for life in lives
                 ]
                 if stops:
                     loop.run_until_complete(asyncio.wait([*tasks, *stops], timeout=STOP_S))
         finally:
-            self.machine.threads.close()
+            self.machine.threads.shut_down()
             for quorum in self.hub.quorums.values():
                 quorum.store.close_now()
 

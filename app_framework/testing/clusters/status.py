@@ -100,12 +100,12 @@ def _list_table_work(context: ApplicationContext) -> Iterator[str]:
     if (tables := find_component(context, "keyed_tables")) is None:
         return
     yield from (f"waits for table {name!r}" for name in tables._declared if name not in tables.records)
-    nodes = tables._nodes.possible()
+    nodes = tables.nodes.possible()
     for name, record in tables.records.items():
         if not record.partitions:
             continue
         is_placed = all(partition.owner[0] == partition.nodes[0] for partition in record.partitions)
-        if record.moving or not is_placed or record.placed(nodes) != record or not tables._owned.is_serving(record):
+        if record.moving or not is_placed or record.placed(nodes) != record or not tables.owned.is_serving(record):
             yield f"waits for the copies of table {name!r}"
 
 
@@ -114,7 +114,7 @@ def _list_placement_work(context: ApplicationContext, members: Sequence[str]) ->
         return
     from app_framework.distribution.placement.copies import ABSENT, LOADING, UNKNOWN
 
-    placement = distribution._placement
+    placement = distribution.placement
     for copies in (cube.copies for cube in placement.placed.values() if cube.state != "stopped"):
         for node in (node for node in members if copies.faults.get(node) in (ABSENT, LOADING, UNKNOWN)):
             yield f"waits for the parts of table {copies.table!r} on {node}"

@@ -204,7 +204,9 @@ class CubeTester(Asking):
         if self._owned:
             self.database.close()
 
-    def _wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine to its end, and return its result."""
+
         async def run() -> T:
             return await work
 

@@ -484,7 +484,7 @@ class Asking(ABC):
         """The cube that is queried."""
 
     @abstractmethod
-    def _wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine and return its result."""
 
     def query(
@@ -499,7 +499,7 @@ class Asking(ABC):
 
     def ask(self, query: CubeQuery) -> CubeResult:
         """Return the result of a query."""
-        return CubeResult(self._wait(self._answer(query)))
+        return CubeResult(self.wait(self._answer(query)))
 
     def error(
         self,
@@ -562,7 +562,7 @@ class Asking(ABC):
         unavailable: Unavailable = "fail",
     ) -> tuple[object, ...]:
         """Return the members of a level in their order."""
-        return self._wait(
+        return self.wait(
             self._manager.members(
                 self.cube.name, level, prefix=prefix, limit=limit, branch=branch, unavailable=unavailable
             )
@@ -581,10 +581,10 @@ class Asking(ABC):
         return await self._manager.query(self.cube.name, query)
 
     def _explain(self, query: CubeQuery) -> dict[str, object]:
-        return self._wait(self._manager.explain(self.cube.name, query))
+        return self.wait(self._manager.explain(self.cube.name, query))
 
     def _drill_through(self, request: Drillthrough) -> RowsResult:
         async def read() -> RowsResult:
             return RowsResult.of(await self._manager.drillthrough(self.cube.name, request))
 
-        return self._wait(read())
+        return self.wait(read())

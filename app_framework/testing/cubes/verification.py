@@ -39,13 +39,13 @@ class _TestedCube:
         return self._node.ask(query).cells
 
     def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
-        return self._node._wait(self._node.cube.drillthrough(drillthrough))
+        return self._node.wait(self._node.cube.drillthrough(drillthrough))
 
     def explain_sync(self, query: CubeQuery) -> dict[str, object]:
-        return self._node._wait(self._node.cube.explain(query))
+        return self._node.wait(self._node.cube.explain(query))
 
     def _list_nodes_sync(self, tree: str, query: CubeQuery) -> object:
-        return self._node._wait(cast("Any", self._node.cube)._started.list_nodes(tree, query))
+        return self._node.wait(cast("Any", self._node.cube)._started.list_nodes(tree, query))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._node.cube, name)

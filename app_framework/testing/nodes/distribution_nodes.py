@@ -110,12 +110,12 @@ class DistributedNode(Asking, Generic[D]):
 
     def start_distribution(self) -> None:
         """Start the cube again, and wait until the other nodes know it."""
-        self._wait(self.distributed.start_distribution())
+        self.wait(self.distributed.start_distribution())
         self._helper.settle()
 
     def stop_distribution(self) -> None:
         """Stop the cube, and wait until the other nodes know it."""
-        self._wait(self.distributed.stop_distribution())
+        self.wait(self.distributed.stop_distribution())
         self._helper.settle()
 
     def open(self) -> None:
@@ -132,7 +132,8 @@ class DistributedNode(Asking, Generic[D]):
     def _made(self) -> D:
         """Create the data cube or query cube."""
 
-    def _wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine to its end, and return its result."""
         try:
             process = self._node.living
         except NodeIsDownError:
@@ -209,7 +210,7 @@ class DataNode(DistributedNode[DataCube]):
 
     def roll_over(self, level: str, *, mask: Sequence[object] = (), unmask: Sequence[object] = ()) -> MaskReport:
         """Mask some members and unmask others in one step."""
-        return self._wait(self.distributed.roll_over(level, mask=mask, unmask=unmask))
+        return self.wait(self.distributed.roll_over(level, mask=mask, unmask=unmask))
 
     def insert(self, table: str, rows: Rows, *, branch: str = MASTER, wait: bool = True) -> Commit:
         """Insert rows into a table, see `DistributionTestHelper.commit`."""
@@ -229,7 +230,7 @@ class DataNode(DistributedNode[DataCube]):
         async def make() -> Commit:
             return self.database.commit([change], branch=branch)
 
-        return self._wait(make())
+        return self.wait(make())
 
     def create_branch(self, name: str, base: int | None = None, *, follow: bool = False) -> Branch:
         """Create a branch of a version, by default of the newest one, and wait until the other nodes know it."""
@@ -250,7 +251,7 @@ class DataNode(DistributedNode[DataCube]):
         async def make() -> T:
             return change()
 
-        done = self._wait(make())
+        done = self.wait(make())
         self._helper.settle()
         return done
 
@@ -332,7 +333,7 @@ class QueryNode(DistributedNode[QueryCube]):
     def insert(self, table: str, rows: Rows, *, node: DataNode | str | None = None, branch: str = MASTER) -> CubeCommit:
         """Insert rows on the nodes where they belong, see `QueryCube.insert`."""
         name = None if node is None else str(node)
-        done = self._wait(self.distributed.insert(table, row_list(rows), node=name, branch=branch))
+        done = self.wait(self.distributed.insert(table, row_list(rows), node=name, branch=branch))
         self._helper.run_ready()
         return done
 
@@ -348,7 +349,7 @@ class QueryNode(DistributedNode[QueryCube]):
     ) -> CubeCommit:
         """Delete the rows that match all filters on every node with the table, see `QueryCube.delete`."""
         name = None if node is None else str(node)
-        done = self._wait(self.distributed.delete(table, where or {}, node=name, branch=branch))
+        done = self.wait(self.distributed.delete(table, where or {}, node=name, branch=branch))
         self._helper.run_ready()
         return done
 
@@ -397,7 +398,7 @@ class QueryNode(DistributedNode[QueryCube]):
             on_incomplete=setting.on_incomplete,
         )
         if self._node.database is not None:
-            cube._connect(self._node.database, lambda: process.data_cubes)
+            cube.connect(self._node.database, lambda: process.data_cubes)
         return cube
 
     def __repr__(self) -> str:

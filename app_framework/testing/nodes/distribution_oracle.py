@@ -147,7 +147,7 @@ def _find_column(cube: CubeDefinition, level: str) -> str:
 
 def rows_of(database: Database, table: str, branch: str) -> Iterator[Row]:
     """Yield the rows of a table on a branch, or on master if the database does not have the branch."""
-    if database.tables[table]._engine:
+    if database.tables[table].engine:
         return
     columns = database.tables[table].columns.values()
     zoned = {column.name for column in columns if column.type.family == "zoned"}

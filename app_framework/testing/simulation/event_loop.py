@@ -100,7 +100,7 @@ class ProcessLoop(SimulationLoop):
 
     def block_until(self, time_s: float) -> None:
         """Advance the clock without running anything, as a blocking call does."""
-        self._now_s = max(self._now_s, time_s)
+        self.now_s = max(self.now_s, time_s)
 
     def wait_for_real(self, future: asyncio.Future[Any]) -> None:
         """Keep the clock from jumping until the work of another thread or process is done."""
@@ -121,7 +121,7 @@ class ProcessLoop(SimulationLoop):
 
     @override
     def call_later(self, delay: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
-        return self._add_timer(_PlainHandle(self, self._now_s + delay, callback, args, context))
+        return self._add_timer(_PlainHandle(self, self.now_s + delay, callback, args, context))
 
     @override
     def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
@@ -154,7 +154,7 @@ class ProcessLoop(SimulationLoop):
             self._poll(0)
         if not ready and not self._stopping:
             self._wait()
-        while timers and timers[0][0] <= self._now_s:
+        while timers and timers[0][0] <= self.now_s:
             ready.append(heappop(timers)[2])
         for _ in range(len(ready)):
             handle = ready.popleft()
@@ -178,7 +178,7 @@ class ProcessLoop(SimulationLoop):
         timers = self._timers
         while timers and timers[0][2]._cancelled:
             heappop(timers)
-        if timers and timers[0][0] <= self._now_s:
+        if timers and timers[0][0] <= self.now_s:
             return
         if self._pausing:
             self.stop()
@@ -188,10 +188,10 @@ class ProcessLoop(SimulationLoop):
         elif self._real_work:
             self._wait_really(STALLED_AFTER_S)
         elif self.has_outside and (timeout_s := self._remaining_wait_s()) > 0:
-            if not self._wait_really(seconds := min(timeout_s, timers[0][0] - self._now_s)):
-                self._now_s = min(self._now_s + seconds + self._clock_resolution, timers[0][0])
+            if not self._wait_really(seconds := min(timeout_s, timers[0][0] - self.now_s)):
+                self.now_s = min(self.now_s + seconds + self._clock_resolution, timers[0][0])
         else:
-            self._now_s = timers[0][0]
+            self.now_s = timers[0][0]
 
     def _remaining_wait_s(self) -> float:
         """Return the real time for which a response from outside is still expected."""

@@ -183,11 +183,11 @@ class SimulatedMachine:
         really_sleep = time.sleep
 
         def monotonic() -> float:
-            return loop._now_s if threading.get_ident() in ids else real_s()
+            return loop.now_s if threading.get_ident() in ids else real_s()
 
         def time_ns() -> int:
             shift_s = self.shifts_s.get(OWNER.get().partition("#")[0], 0.0) if self.shifts_s else 0.0
-            return _EPOCH_NS + round((loop._now_s + self.skipped_s + shift_s) * 1e6) * 1_000
+            return _EPOCH_NS + round((loop.now_s + self.skipped_s + shift_s) * 1e6) * 1_000
 
         def sleep(seconds: float) -> None:
             if not self.is_simulated() or seconds <= 0:

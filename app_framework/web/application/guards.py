@@ -51,7 +51,7 @@ class GroupGuard:
     def __init__(self, groups: frozenset[str]) -> None:
         from starlette.requests import HTTPConnection
 
-        self._groups = groups
+        self.groups = groups
         # FastAPI cannot resolve the annotations of `__call__`, whose types are not imported when the module is.
         kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
         self.__signature__ = inspect.Signature([inspect.Parameter("connection", kind, annotation=HTTPConnection)])
@@ -71,12 +71,12 @@ class GroupGuard:
         """
         if principal is None:
             raise UnauthenticatedError(NO_CREDENTIALS)
-        if self._groups and self._groups.isdisjoint(principal.groups):
-            raise MissingGroupError(principal.name, self._groups, endpoint)
+        if self.groups and self.groups.isdisjoint(principal.groups):
+            raise MissingGroupError(principal.name, self.groups, endpoint)
         return principal
 
     def __repr__(self) -> str:
-        return f"requires({', '.join(map(repr, sorted(self._groups)))})"
+        return f"requires({', '.join(map(repr, sorted(self.groups)))})"
 
 
 def guards_of(dependant: Dependant) -> Iterator[GroupGuard]:

@@ -62,7 +62,7 @@ def _describe_access(
     groups: list[frozenset[str]] = []
     while rules and (missing := rules.missing_groups(frozenset().union(*groups), method, path)):
         groups.append(missing)
-    groups += [guard._groups for guard in guards if guard._groups]
+    groups += [guard.groups for guard in guards if guard.groups]
     return {
         "login": bool(guards or groups) or role is not ANYONE,
         "role": None if role is ANYONE else role.value,

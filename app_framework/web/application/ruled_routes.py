@@ -64,7 +64,7 @@ class RuledRoutes:
         Raises:
             UnmatchedRulesError: it names each of them.
         """
-        given = rules._given
+        given = rules.given
         restricting = list(list_restricting(given, has_viewers=has_viewers))
         # On the node, a rule can cover more than its own path.
         unmatched = [rule for rule in restricting if not self._matches_below(given, rule)]
@@ -85,7 +85,7 @@ class RuledRoutes:
         problems += find_open_queries(of_node)
         if self._owners.sources.has_routes:
             own = ApplicationRules(rules)
-            problems += find_shadowed_rules(Side(own, own._given, self._matches_application))
+            problems += find_shadowed_rules(Side(own, own.given, self._matches_application))
             unguarded = _list_patterns(route for route in self._owners.tree if not _has_own_rights(route))
             meant = (rule for rule in restricting if rule.owner != "node")
             problems += find_uncovered_routes(own, meant, unguarded)

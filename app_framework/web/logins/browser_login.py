@@ -26,7 +26,7 @@ def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Respons
     """
     headers = Headers(scope=scope)
     root = scope.get("root_path", "")
-    if metadata := sessions._find_metadata(scope["path"].removeprefix(root)):
+    if metadata := sessions.find_metadata(scope["path"].removeprefix(root)):
         address = quote(str(URL(scope=scope).replace(path=root + metadata, query="")), safe=":/[]")
         others = [
             challenge for challenge in problem.challenges if challenge != "Bearer"
@@ -36,7 +36,7 @@ def ask_for_login(scope: Scope, problem: Problem, sessions: Sessions) -> Respons
         return problem.response()
     is_login = scope["path"].removeprefix(root) == "/login/callback"  # a login that has failed says why
     is_page = scope["method"] == "GET" and headers.get("accept", "").lower().startswith("text/html")
-    if is_page and not is_login and sessions._has_browser_login:
+    if is_page and not is_login and sessions.has_browser_login:
         query = scope["query_string"].decode("latin-1")
         page = f"{quote(scope['path'])}{f'?{query}' if query else ''}"
         return RedirectResponse(root + sessions.login_url(page, headers.get("cookie", "").encode("latin-1")), 303)

@@ -74,7 +74,7 @@ class WebServer(Lifecycle):
     """
 
     phase = PHASE
-    _connects_node = True
+    connects_node = True
 
     def __init__(
         self,

@@ -87,7 +87,7 @@ class StudioSection(ABC):
         """Return the section as JSON, for the JSON form of the page."""
         return {"title": self.title, "items": [asdict(item) for item in await self.items(base_url)]}
 
-    def _list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
+    def list_other_nodes(self, access: AccessCheck) -> Mapping[str, str]:
         """Return the URLs of the other nodes by name, if the section knows them and the user may."""
         return {}
 

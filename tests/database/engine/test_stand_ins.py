@@ -15,7 +15,7 @@ pytestmark = pytest.mark.promise
 
 @pytest.fixture(scope="module")
 def database() -> Iterator[Database]:
-    with Database.open(tables=[Table("Rates", columns={"rate": "int32"}, _engine="pg")]) as opened:
+    with Database.open(tables=[Table("Rates", columns={"rate": "int32"}, engine="pg")]) as opened:
         yield opened
 
 

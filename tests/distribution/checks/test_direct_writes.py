@@ -144,10 +144,10 @@ def test_too_many_missed_deletes_need_a_decision(divided):
     b.stop_distribution()
     world.delete("sales", {"id": [*range(10_000, 14_000)]})
     with pytest.raises(UserError, match="no running data cube"):
-        world._wait(world.cube.accept("b"))
+        world.wait(world.cube.accept("b"))
     b.start_distribution()
     assert total(world) == (11, "missed")
-    world._wait(world.cube.accept("b"))
+    world.wait(world.cube.accept("b"))
     assert total(world) == (11,)
 
 

@@ -273,10 +273,10 @@ def test_a_record_that_cannot_be_read_does_not_end_the_watch(
         await distribution.store.update(key, value, entry.revision)
 
     masked = replace(a.distributed._record, masks={"region.region.region": ("Oslo",)}, masks_version=7)
-    a._wait(write(b"{}"))
+    a.wait(write(b"{}"))
     distribution.advance(5)
     assert sum("cannot be applied" in each.getMessage() for each in caplog.records) == 1
-    a._wait(write(masked.to_bytes()))
+    a.wait(write(masked.to_bytes()))
     distribution.advance(1)
     assert a.masks == {"region.region.region": ("Oslo",)}
 
@@ -289,10 +289,10 @@ def test_cubes_that_are_stopped_while_they_are_closed_open_as_stopped(
     world = distribution.query_node("world", {"app": ["region"]})
     for node in (a, world):
         cube = node.distributed
-        node._wait(cube.close())
-        node._wait(cube.stop_distribution())
+        node.wait(cube.close())
+        node.wait(cube.stop_distribution())
         assert cube.state == "closed"
-        node._wait(cube.open())
+        node.wait(cube.open())
         assert cube.state == "stopped"
     assert a.distributed._request_subscription is not None
     a.start_distribution()

@@ -76,12 +76,12 @@ def test_results_are_those_of_the_readable_rows(world: QueryNode, rule: str, of:
                 where=question.where,
                 totals=question.totals,  # type: ignore[arg-type]
             )
-            mine, theirs = world._wait(readable.query(query)), truth.query_sync(query)
+            mine, theirs = world.wait(readable.query(query)), truth.query_sync(query)
             assert len(mine) == len(theirs), query
             for one, other in zip(mine.rows, theirs.rows, strict=True):
                 assert all(map(same, one, other)), (query, one, other)
         for level in ("region", "shop", "item", "month"):
-            assert world._wait(readable.members(level)) == members_of(truth, level)
+            assert world.wait(readable.members(level)) == members_of(truth, level)
         asked = Drillthrough(columns=("region", "shop", "n", "Time.Time.month"))
         assert rows_of(world, readable, asked) == sorted(map(repr, truth.drillthrough_sync(asked)))
 
@@ -92,7 +92,7 @@ def members_of(cube: Cube, level: str) -> tuple[object, ...]:
 
 
 def rows_of(world: QueryNode, cube: QueryCube, asked: Drillthrough) -> Sequence[str]:
-    with world._wait(cube.drillthrough(asked)) as rows:
+    with world.wait(cube.drillthrough(asked)) as rows:
         return sorted(map(repr, rows))
 
 
@@ -109,7 +109,7 @@ def test_hidden_names_are_unknown_and_cannot_be_computed(world: QueryNode) -> No
     ]
     for query in wrong:
         with pytest.raises(QueryError):
-            world._wait(readable.query(CubeQuery.parse(query)))
+            world.wait(readable.query(CubeQuery.parse(query)))
 
 
 def test_data_cubes_with_rules_answer_only_query_cubes_with_rules(
@@ -120,10 +120,10 @@ def test_data_cubes_with_rules_answer_only_query_cubes_with_rules(
     world = distribution.query_node("world", {"app": []})
     monkeypatch.setattr(node.distributed._service, "_has_rules", True)
     with pytest.raises(DataNodeUnavailableError, match=r"needs rules in security\.cube-rules"):
-        world._wait(world.cube.query(CubeQuery(["n.sum"])))
+        world.wait(world.cube.query(CubeQuery(["n.sum"])))
     client = world.cube._registry.client  # type: ignore[union-attr]
     monkeypatch.setattr(client, "context", replace(client.context, has_rules=True))
-    assert world._wait(world.cube.query(CubeQuery(["n.sum"]))).rows == [(1,)]
+    assert world.wait(world.cube.query(CubeQuery(["n.sum"]))).rows == [(1,)]
 
 
 @pytest.mark.slow
@@ -132,19 +132,19 @@ def test_a_rule_about_a_level_that_an_application_lacks_shows_nothing(distributi
     distribution.data_node("b", {"costs": [{"kind": "rent", "m": 7}]}, application="costs", cube="costs")
     world = distribution.query_node("world", {"sales": [], "costs": []})
     readable = world.cube.readable(ReadablePart(({"region": "N"},)))
-    assert world._wait(readable.query(CubeQuery(["n.sum"]))).rows == [(1,)]
+    assert world.wait(readable.query(CubeQuery(["n.sum"]))).rows == [(1,)]
     with pytest.raises(ServiceUnavailableError, match="'region', which application 'costs' does not have"):
-        world._wait(readable.query(CubeQuery(["m.sum"])))
+        world.wait(readable.query(CubeQuery(["m.sum"])))
 
 
 def test_rows_lack_the_columns_that_only_hidden_names_read(world: QueryNode) -> None:
     """As on one node: also if a query lists them, and in the hints of errors."""
     readable = world.cube.readable(ReadablePart(hide=frozenset({"users", "item"})))
-    with world._wait(readable.drillthrough(Drillthrough())) as rows:
+    with world.wait(readable.drillthrough(Drillthrough())) as rows:
         assert not {"who", "item"} & {column.name for column in rows.columns}
     for name in ("who", "itm"):
         with pytest.raises(QueryError, match=f"no column '{name}'") as refused:
-            world._wait(readable.drillthrough(Drillthrough(columns=(name,))))
+            world.wait(readable.drillthrough(Drillthrough(columns=(name,))))
         assert "'item'" not in str(refused.value)
         assert "Did you mean" not in str(refused.value)
 
@@ -179,11 +179,11 @@ def test_no_result_reveals_whether_a_hidden_member_exists(distribution: Distribu
     world = distribution.query_node("world", {"app": ["region"]})
     readable = world.cube.readable(ReadablePart(({"kind": "y"},)))
     exists, unknown = (CubeQuery(["n.sum"], where={"region": region}) for region in ("N", "X"))
-    assert world._wait(readable.query(exists)).versions == world._wait(readable.query(unknown)).versions
+    assert world.wait(readable.query(exists)).versions == world.wait(readable.query(unknown)).versions
     distribution.kill(a)
     for query in (exists, unknown):
         with pytest.raises(DataNodeUnavailableError) as refused:
-            world._wait(readable.query(query))
+            world.wait(readable.query(query))
         with pytest.raises(DataNodeUnavailableError) as untagged:
             readable.versions(query)
         assert refused.value.missing == untagged.value.missing == ({"node": "a", "members": {}},)
@@ -195,7 +195,7 @@ def test_a_node_without_readable_rows_is_not_needed(distribution: DistributionTe
     world = distribution.query_node("world", {"app": ["region"]})
     distribution.kill(a)
     readable = world.cube.readable(ReadablePart(({"region": "S"},)))
-    assert world._wait(readable.query(CubeQuery(["n.sum"]))).rows == [(2,)]
+    assert world.wait(readable.query(CubeQuery(["n.sum"]))).rows == [(2,)]
 
 
 def test_rules_that_do_not_fit_show_nothing_and_are_reported(distribution: DistributionTestHelper) -> None:
@@ -205,4 +205,4 @@ def test_rules_that_do_not_fit_show_nothing_and_are_reported(distribution: Distr
     readable = world.cube.readable(ReadablePart(({"regio": "N"},)))
     assert readable.discovery()["measures"] == []
     with pytest.raises(ServiceUnavailableError, match="rules of cube 'world' do not fit its data cubes"):
-        world._wait(readable.query(CubeQuery(["n.sum"])))
+        world.wait(readable.query(CubeQuery(["n.sum"])))

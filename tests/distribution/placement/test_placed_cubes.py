@@ -104,7 +104,7 @@ def test_joined_tables_trees_and_default_members_survive_a_node(distribution, sh
     }
     a, b, c = distribution.cluster(Application("shop"), properties=shop)
     assert rows(a, levels=["city"]) == [["Graz", 260, 13]]
-    assert a.run(lambda: a[Manager]._find_local("sales").aggregates.describe())["aggregates"][0]["hits"]
+    assert a.run(lambda: a[Manager].find_local("sales").aggregates.describe())["aggregates"][0]["hits"]
 
     distribution.kill(b)
     sql.execute("UPDATE customers SET city = 'Wien'")

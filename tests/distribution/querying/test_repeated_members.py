@@ -38,7 +38,7 @@ class Clinics:
         self.of_alp = self.whole.readable(OF_ALP)
 
     def read(self, cube, levels=(), **more):
-        return self.node._wait(cube.query(CubeQuery(["paid"], levels, **more))).rows
+        return self.node.wait(cube.query(CubeQuery(["paid"], levels, **more))).rows
 
 
 @pytest.mark.promise
@@ -110,7 +110,7 @@ def test_members_are_those_of_the_time_zone(distribution):
     node = distribution.query_node("clinics", {"visits": [], "payments": []}, replication="always")
     for zone, year in [(None, 2024), ("Asia/Tokyo", 2025)]:
         query = CubeQuery(["visited", "amount.sum"], ["year"], time_zone=zone)
-        assert node._wait(node.cube.query(query)).rows == [(year, 1, 830)]
+        assert node.wait(node.cube.query(query)).rows == [(year, 1, 830)]
 
 
 def test_readable_members_of_a_dead_node_are_not_guessed(distribution):

@@ -86,4 +86,4 @@ def test_the_order_does_not_reveal_a_hidden_level(nodes, name):
     for node in nodes:
         cube = node.cube.readable(ReadablePart(hide=frozenset({"size"})))
         with pytest.raises(QueryError, match=r"order\[0\]\.by"):
-            node._wait(cube.drillthrough(Drillthrough(columns=["node"], order=[{"by": name}])))
+            node.wait(cube.drillthrough(Drillthrough(columns=["node"], order=[{"by": name}])))

@@ -171,7 +171,7 @@ def test_other_nodes_may_commit_while_a_newer_version_is_awaited(
         b.add("positions", money(f"m{number}", EUR=1), wait=False)
         distribution.advance(0.01)
     assert not running.done
-    a._wait(a.distributed._read_and_announce())
+    a.wait(a.distributed._read_and_announce())
     committed = a.database.limits.versions_kept + 1 + distribution.limits.failures_max + 1
     assert running.result().value == 34 + committed
 
@@ -189,7 +189,7 @@ def test_members_of_a_branch_are_those_of_its_newest_version(
     distribution.release("a", "world")
     assert distribution.wait(running) == tuple(f"C{number:02}" for number in range(10))
     distribution.hold("a", "world", one_way=True)
-    a._wait(_deleted(a, "scenario"))
+    a.wait(_deleted(a, "scenario"))
     running = world._node.living.begin(world.cube.members("currency", branch="scenario"))
     distribution.run_ready()
     distribution.release("a", "world")

@@ -111,7 +111,7 @@ def test_a_rule_follows_the_tree_and_names_no_node_of_others(nodes: Any) -> None
     part = CubeRules([CubeRule("world", frozenset("*"), {"Number": {"user": "accounts"}})]).part("world", user)
 
     def ask(**more: Any) -> Any:
-        return world._wait(world.cube.readable(part).query(CubeQuery(["result"], **more))).rows
+        return world.wait(world.cube.readable(part).query(CubeQuery(["result"], **more))).rows
 
     assert ask(where={"Account": "Goods"}) == [(370,)]
     with pytest.raises(QueryError, match="has no node 'Revenue' with rows that you may read"):
@@ -119,7 +119,7 @@ def test_a_rule_follows_the_tree_and_names_no_node_of_others(nodes: Any) -> None
     upper = world.cube.readable(ReadablePart(({},), frozenset({"account_4"})))
     for name in ("Rebates", "Rebate"):
         with pytest.raises(QueryError, match="has no node") as refused:
-            world._wait(upper.query(CubeQuery(["booked"], where={"Account": name})))
+            world.wait(upper.query(CubeQuery(["booked"], where={"Account": name})))
         assert "Rebates" not in refused.value.problems[0].near
     b.add("accounts", accounts((41, 1, "Sales", "+")))
     with pytest.raises(QueryError, match=r"differs between data cubes 'a/books' and 'b/books'\. It"):

@@ -122,10 +122,10 @@ def test_a_rule_needs_its_cube_here_or_on_another_node(cube):
 
 def test_a_part_may_lack_hidden_names_but_never_a_filtered_level(cube):
     lacking = frozenset({"margn"})
-    readable_model(cube.model, ReadablePart(hide=lacking, _is_inherited=True))
+    readable_model(cube.model, ReadablePart(hide=lacking, is_inherited=True))
     readable_model(cube.model, ReadablePart(hide=lacking), checks_hidden=False)
     with pytest.raises(ModelError, match="regio"):
-        readable_model(cube.model, ReadablePart(({"regio": "EU"},), _is_inherited=True), checks_hidden=False)
+        readable_model(cube.model, ReadablePart(({"regio": "EU"},), is_inherited=True), checks_hidden=False)
 
 
 @pytest.mark.parametrize(
@@ -203,7 +203,7 @@ def test_a_deletion_is_filtered_only_by_columns_that_its_user_can_read(cube, rol
     """Its number of rows would reveal the others."""
     hiding = CubeRule("sales", frozenset({"sales"}), hide=frozenset({"spent"}))
     whole = SimpleNamespace(cubes=["sales"], _rules=CubeRules([hiding, CubeRule("sales", frozenset({"finance"}))]))
-    vars(whole).update(_sources=(), _find_local=lambda _: cube, _tables_behind=lambda _: ["sales"])
+    vars(whole).update(sources=(), find_local=lambda _: cube, tables_behind=lambda _: ["sales"])
     managers = [SimpleNamespace(unrestricted=lambda: whole)]
 
     def may_filter(column):
@@ -249,8 +249,8 @@ def test_a_component_finds_only_the_cubes_of_its_caller(cube):
 @pytest.mark.parametrize(("hide", "is_allowed"), [([], True), (["spent"], False)])
 def test_a_cube_of_other_nodes_with_hidden_names_shows_no_column_to_a_deletion(hide, is_allowed):
     rules = CubeRules([CubeRule("world", frozenset({"*"}), hide=frozenset(hide))])
-    source = SimpleNamespace(_list_used_columns=lambda *_: ["cost"])
-    whole = SimpleNamespace(cubes=["world"], _rules=rules, _sources=[source], _find_local=lambda _: None)
+    source = SimpleNamespace(list_used_columns=lambda *_: ["cost"])
+    whole = SimpleNamespace(cubes=["world"], _rules=rules, sources=[source], find_local=lambda _: None)
     managers = [SimpleNamespace(unrestricted=lambda: whole)]
     with nullcontext() if is_allowed else pytest.raises(WriteRefusedError, match="'cost'"):
         check_deletion(managers, Principal.of("ana", ["writer"]), lambda method, _: method != "GET", "sales", ["cost"])

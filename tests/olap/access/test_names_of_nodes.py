@@ -118,7 +118,7 @@ def test_a_name_follows_the_rows_of_the_user():
 @pytest.mark.slow
 def test_all_data_cubes_of_a_query_cube_use_the_same_names(distribution):
     world = start_world(distribution)
-    assert_own_names(world.cube, world._wait)
+    assert_own_names(world.cube, world.wait)
 
 
 @pytest.mark.slow
@@ -128,4 +128,4 @@ def test_data_cubes_of_the_last_release_keep_the_names_of_the_whole_tree(distrib
         ContributionDocument, "contribution", lambda sent, known: read(replace(sent, renames_nodes=False), known)
     )
     world = start_world(distribution)
-    assert ("Rent (2)", 2) in world._wait(world.cube.readable(OF_A).query(CubeQuery(["booked"], ["account_2"]))).rows
+    assert ("Rent (2)", 2) in world.wait(world.cube.readable(OF_A).query(CubeQuery(["booked"], ["account_2"]))).rows

@@ -151,7 +151,7 @@ def test_a_key_has_all_that_a_query_holds_or_does_not_exist():
         pass
 
     def write(body):
-        return write_query_key(CubeQuery(["n"])._copy_with(where={"a": body}))
+        return write_query_key(CubeQuery(["n"]).copy_with(where={"a": body}))
 
     bodies = [In((1,)), In((True,)), In((1.0,)), In(("1",)), In((1, 2)), In(((1, 2),)), Quiet(1), Quiet(2)]
     assert len({*map(write, bodies)} - {None}) == len(bodies)

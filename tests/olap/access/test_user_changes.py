@@ -23,9 +23,9 @@ def test_a_component_changes_neither_restricted_rows_nor_a_protected_branch():
     rules = CubeRules(
         [CubeRule("sales", frozenset({"sales"}), {"region": "EU"}), CubeRule("sales", frozenset({"finance"}))]
     )
-    whole = SimpleNamespace(_rules=rules, _tables_behind=lambda cube: ["orders"])
+    whole = SimpleNamespace(_rules=rules, tables_behind=lambda cube: ["orders"])
     access_rules = AccessRules([AccessRule("/database/branches/budget/**", Role.ADMIN)])
-    manager = SimpleNamespace(unrestricted=lambda: whole, _access_rules=access_rules)
+    manager = SimpleNamespace(unrestricted=lambda: whole, access_rules=access_rules)
     check_user_change(manager, ANA, DataChange("insert", "master", ["notes"]))
     for change, error in [
         (DataChange("insert", "master", ["orders"], "sales"), WriteRefusedError),

@@ -67,7 +67,7 @@ def places(_spare_engines: EnginePool) -> Iterator[dict[str, Ask]]:
             "expected": expected,
             "rows": lambda **query: cubes[0].query_sync(CubeQuery(**query)),
             "an aggregate": lambda **query: cubes[1].query_sync(CubeQuery(**query)),
-            "two nodes": lambda **query: world._wait(world.cube.query(CubeQuery(**query))),
+            "two nodes": lambda **query: world.wait(world.cube.query(CubeQuery(**query))),
         }
 
 

@@ -100,7 +100,7 @@ def test_a_commit_visits_only_the_quiet_queries_whose_rows_it_has_changed(play, 
     sort_commit = service.ContinuousQueries._sort_commit
 
     def note_visit(queries, followed, *more):
-        visited.append(followed.manager._tenant)
+        visited.append(followed.manager.tenant)
         sort_commit(queries, followed, *more)
 
     async def story(shops):

@@ -158,7 +158,7 @@ def _mark_applications(model: CubeModel, parts: Sequence[Part], replication: Rep
             having = frozenset(one.application for one in described if name in one.measures)
             measures[name] = replace(measure, applications=having)
     foreign = {one.application: one.list_foreign(model) for one in described}
-    return replace(model, measures=measures, _foreign_levels=foreign)
+    return replace(model, measures=measures, foreign_levels=foreign)
 
 
 def model_of(world: World) -> CubeModel:

@@ -77,7 +77,7 @@ def test_a_hint_names_the_level_that_a_fact_table_lacks(cube, measure, query, is
         name: replace(known, applications=frozenset({"usage"})) if isinstance(known, AggregateMeasure) else known
         for name, known in cube.model.measures.items()
     }
-    model = replace(cube.model, measures=measures, _foreign_levels={"usage": frozenset({"Account.Account.account"})})
+    model = replace(cube.model, measures=measures, foreign_levels={"usage": frozenset({"Account.Account.account"})})
     hints = plan_query(model, CubeQuery([measure], **query)).hints
     assert [f"behind {measure!r} has no level 'account'" in hint for hint in hints] == [True] * is_foreign
 

@@ -71,7 +71,7 @@ def test_a_hotfix_after_a_rollback_fails_with_a_cure(empty: str, tmp_path: Path,
     for each in folders if has_environment else ():
         (each / "env.py").write_text(ENVIRONMENT)
     assert (call(empty, new), call(empty, old)) == (["paid", "remark"], [])
-    assert call(empty, hotfix, "_list_states") == ["done: paid", "missing: tax", "of a later version: remark"]
+    assert call(empty, hotfix, "list_states") == ["done: paid", "missing: tax", "of a later version: remark"]
     assert "Copy the file of remark" in runner(empty, hotfix).fails().action
     write_migration(hotfix, "remark", "paid")
     assert (call(empty, hotfix), call(empty, new)) == (["tax"], [])
@@ -97,7 +97,7 @@ def test_nothing_is_guessed_about_a_database_without_a_record(empty: str, engine
     call(empty, new := write_release(tmp_path, "paid", "remark"))
     run(engine, "DROP TABLE af_migrations")
     with runner(empty, old := write_release(tmp_path, "paid")).run() as context:
-        assert context.call(context[Migrations]._list_states())[0] == "unknown: paid"
+        assert context.call(context[Migrations].list_states())[0] == "unknown: paid"
         with pytest.raises(MigrationError, match="paid may not have run"):
             context.call(context[Migrations].upgrade())
     assert (call(empty, new), call(empty, old)) == ([], [])

@@ -114,7 +114,7 @@ def test_every_other_endpoint_of_every_starter_is_refused(sources: list[object],
         app.api.openapi()  # creates all routes
         endpoints = {
             (method, re.sub(r"\{.*?\}", "sales", route.path))
-            for route in app._owners.node_routes
+            for route in app.owners.node_routes
             if hasattr(route, "endpoint")
             for method in getattr(route, "methods", ["WS"])
         }

@@ -67,7 +67,7 @@ class Demand:
         self, name: str, calculation: AnyCalculation | None = None, *, is_final: bool = False
     ) -> CalculatedMeasure:
         """Return the measure under another name. A final one is computed from the cells of its view as they are."""
-        return replace(self.measure, name=name, calculation=calculation or self.measure.calculation, _is_final=is_final)
+        return replace(self.measure, name=name, calculation=calculation or self.measure.calculation, is_final=is_final)
 
     def with_calculation(self, calculation: AnyCalculation) -> Demand:
         """Return the demand for the measure with another calculation."""

@@ -109,7 +109,7 @@ def empty_cells_within_one_period(demand: Demand, closing: Closing) -> Derivatio
 
     A running total would find the date all the same, and return its own value.
     """
-    if not closing.before or demand.measure._is_final or not _reads_other_days(demand, closing.of):
+    if not closing.before or demand.measure.is_final or not _reads_other_days(demand, closing.of):
         return None
     way = closing.level
     own = {key for key in demand.cuboid.keys if divides(key.level, way) and decides((key.level,), way)}
@@ -178,7 +178,7 @@ def _find_row_count(count: AggregateMeasure, known: Mapping[str, Measure]) -> Ag
         return own
     # The names of applications may have characters that those of measures cannot have.
     name = ROWS_OF + blake2b(repr(sorted(count.applications)).encode(), digest_size=8).hexdigest()
-    return replace(ROWS, name=name, applications=count.applications, lacks=count.lacks, _periods=count._periods)
+    return replace(ROWS, name=name, applications=count.applications, lacks=count.lacks, periods=count.periods)
 
 
 def close_per_member(demand: Demand, closing: Closing) -> Demand:

@@ -45,7 +45,7 @@ def application_router(context: ApplicationContext, sections: Sequence[StudioSec
             visit = Visit(request, registry)
             access = access_of(request)
             content = await _CONTENTS[page.name](visit)
-            nodes = {name: url for section in sections for name, url in section._list_other_nodes(access).items()}
+            nodes = {name: url for section in sections for name, url in section.list_other_nodes(access).items()}
             if form == "json":
                 return json_page({**content, "refusals": visit.refusals, "otherNodes": nodes})
             return render_page(

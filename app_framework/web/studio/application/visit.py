@@ -65,10 +65,10 @@ class Visit:
             return f"You are in none of the groups that `security.access-rules` requires for `{method} {path}`."
         except ForbiddenError as error:
             return f"`{method} {path}` needs the role `{error.needs}`. To admit others, use `security.access-rules`."
-        if not registry._is_exposed(endpoint):
-            return f"The `{endpoint}` endpoint is not exposed. {registry._find_obstacle(endpoint)}"
+        if not registry.is_exposed(endpoint):
+            return f"The `{endpoint}` endpoint is not exposed. {registry.find_obstacle(endpoint)}"
         if method == "POST" and not registry.can_write(endpoint):
-            return f"The `{endpoint}` endpoint is read-only. {registry._find_obstacle(endpoint)}"
+            return f"The `{endpoint}` endpoint is read-only. {registry.find_obstacle(endpoint)}"
         return ""
 
     def has_built_in(self, endpoint: str) -> bool:
