@@ -10,8 +10,12 @@ import httpx
 import pytest
 from websockets.asyncio.client import connect
 
+from app_framework.database.feeding.refresh_queue import RefreshQueue
+from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.access import crowd
+from app_framework.olap.freshness import confirm_same_rows
 from app_framework.olap.http import signals
+from app_framework.security import Principal
 from tests.olap.access.crowds import record_statements
 from tests.olap.continuous.balanced_shops import SHOPS, run_shops, write_accept
 from tests.olap.continuous.live_shops import TIMEOUT_S, hurry, receive, register
@@ -81,13 +85,15 @@ class Page:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("kind", ["workers", "copies", "divided"])
+@pytest.mark.parametrize("kind", ["workers", "copies", pytest.param("divided", marks=pytest.mark.acceptance)])
 def test_no_reload_is_older_than_its_signal(tmp_path, monkeypatch, kind, seed):
-    """Only the node with the WebSockets of the changed shops is made to poll. In a cluster, no other one ever does."""
+    """Only the node with the WebSockets of the changed shops is made to poll. None does so by itself."""
     hurry(monkeypatch)
     monkeypatch.setattr(crowd.Crowd, "_has_company", lambda *_: True)
     monkeypatch.setattr(crowd, "QUIET_S", 0.1)
     monkeypatch.setattr(crowd, "GATHER_MAX_S", 0.2)
+    # Each round stands for an interval, in which a worker may bring one poll forward.
+    monkeypatch.setattr(RefreshQueue, "_next_early_s", property(lambda _: 0.0, lambda *_: None), raising=False)
     chance = random.Random(seed)
 
     async def play(shops):
@@ -96,7 +102,8 @@ def test_no_reload_is_older_than_its_signal(tmp_path, monkeypatch, kind, seed):
             pages = [Page(shops, shop, http, chance) for shop in SHOPS]
             for page in pages:
                 address = shops.addresses[page.home].replace("http", "ws", 1) + "/cubes/sales/stream"
-                connecting = connect(address, additional_headers=shops.authorize(page.shop, page.home), proxy=None)
+                headers = shops.authorize(page.shop, page.home)
+                connecting = connect(address, additional_headers=headers, proxy=None, open_timeout=TIMEOUT_S)
                 page.socket = await stack.enter_async_context(connecting)
                 await register(page.socket, "page", TOTAL, quiet=True)
             await asyncio.gather(*(page.follow() for page in pages))
@@ -109,7 +116,7 @@ def test_no_reload_is_older_than_its_signal(tmp_path, monkeypatch, kind, seed):
                 # The others reload too, as after a click.
                 await asyncio.gather(*(page.follow() if page in changed else page.reload() for page in pages))
 
-    with run_shops(tmp_path, kind, "500ms" if kind == "workers" else "1h") as shops, record_statements() as statements:
+    with run_shops(tmp_path, kind) as shops, record_statements() as statements:
         asyncio.run(play(shops))
     assert statements.served or kind == "divided", "no statement was shared"
 
@@ -155,3 +162,20 @@ def test_a_copy_serves_reloads_itself_once_it_has_the_change_or_the_other_node_i
         shops.stacks[0].close()
         response = reload_total(shops, 1, write_accept("another", versions))
         assert (response.json()["rows"], response.headers["X-Signal-Wait"]) == ([[702]], "0")
+
+
+def test_the_rows_of_this_copy_confirm_no_cached_result_of_another(tmp_path):
+    """Each copy counts its own versions, so the same numbers may stand for other changes."""
+    with run_shops(tmp_path, "copies") as shops:
+        viewer = Principal.viewer("owner", tenant="alp", groups=["customer"], attributes={"shop": ["alp"]})
+        cube = shops.nodes[0][Manager].seen_by(viewer).cube("sales")
+        reload_total(shops, 0, "application/json")
+        [old] = shops.poll(0)["versions"].values()
+        shops.add_order("bay", 1)
+        [new] = shops.poll(0)["versions"].values()
+
+        def confirm(node):
+            query = CubeQuery(["revenue"], min_version={node: old})
+            return asyncio.run(confirm_same_rows(cube, query, {node: old}, {node: new}))
+
+        assert (confirm("a"), confirm("b")) == (True, False)
