@@ -152,7 +152,7 @@ class Client:
         self._pid = 0
         self.cluster = Cluster(self)
         self.cubes = Cubes(HttpCubeAccess(self))
-        self._cube_access = self.cubes.access
+        self.cube_access = self.cubes.access
         self.tables = Tables(HttpTableAccess(self))
         self.tasks = Tasks(self)
 
@@ -164,7 +164,7 @@ class Client:
     @property
     def url(self) -> str:
         """The URL of the node that gets the next request."""
-        return self._failover.urls[0]
+        return self.failover.urls[0]
 
     @property
     def given_url(self) -> str:
@@ -174,7 +174,7 @@ class Client:
     @property
     def nodes(self) -> tuple[str, ...]:
         """The URLs of all nodes that may get requests, in this order."""
-        return self._failover.urls
+        return self.failover.urls
 
     def sql(
         self,
@@ -210,7 +210,7 @@ class Client:
     def read_cluster(self, timeout_s: float | None = None) -> dict[str, Any]:
         """Return the body of `GET /api/cluster`, and remember the nodes in it."""
         limit_s = self.timeout_s if timeout_s is None else timeout_s
-        view: dict[str, Any] = _json(BACKGROUND.run(self._failover.read_topology(limit_s)))
+        view: dict[str, Any] = _json(BACKGROUND.run(self.failover.read_topology(limit_s)))
         return view
 
     def get_json(self, path: str, *, here: bool = False, timeout_s: float | None = None, first: str = "") -> Any:
@@ -310,7 +310,7 @@ class Client:
         request = Request(method, path, body, only=self.url)
 
         async def received() -> AsyncIterator[bytes]:
-            async with self._failover.stream(request, STREAM_SILENCE_S) as response:
+            async with self.failover.stream(request, STREAM_SILENCE_S) as response:
                 yield b""
                 async for part in response.aiter_bytes():
                     yield part
@@ -324,11 +324,11 @@ class Client:
 
     def avoids(self, url: str) -> bool:
         """Return whether a node did not respond a moment ago, so that other nodes get requests before it."""
-        return self._failover.has_failed(url)
+        return self.failover.has_failed(url)
 
     def forget_topology(self) -> None:
         """Read the members of the cluster again before the next request."""
-        self._failover.forget_topology()
+        self.failover.forget_topology()
 
     def close(self) -> None:
         """Close the connections."""
@@ -364,12 +364,12 @@ class Client:
         return self._opened
 
     @property
-    def _failover(self) -> FailoverClient:
+    def failover(self) -> FailoverClient:
         return self._connections[1]
 
     def _title(self) -> str:
         first, *others = self.nodes
-        known = self._failover.known
+        known = self.failover.known
         cluster = f" of cluster {known.name!r}" if known is not None and known.name else ""
         return f"Node {first}{cluster}" + (f", with {', '.join(others)}" if others else "")
 

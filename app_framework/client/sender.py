@@ -64,8 +64,6 @@ class Sender(Protocol):
     def forget_topology(self) -> None:
         """Read the members of the cluster again before the next request."""
 
-    # These two have an underscore because every public member of `Client` is promised to users.
-
     @property
     def failover(self) -> FailoverClient:
         """The connections of the event loop."""

@@ -57,7 +57,7 @@ class InferredCube:
     reasons: dict[Path, str] = field(default_factory=dict)  # by path, such as ``("measures", "distance")``
     omitted: dict[str, str] = field(default_factory=dict)  # the columns without a field, each with the reason
     aliases: dict[str, list[str]] = field(default_factory=dict)  # the fields for which each further name stands
-    _time_zone: str = ""
+    time_zone: str = ""
     base: str = ""  # its base table, if the user has chosen another one
     _has_trends: bool = True  # false if none of its dates is the main one
     _mixed: frozenset[str] = frozenset()  # the expressions of the amounts that have several currencies
@@ -72,7 +72,7 @@ class InferredCube:
     @property
     def document(self) -> dict[str, Any]:
         """The cube as a configuration declares it."""
-        zone = {"time-zone": self._time_zone} if self._time_zone else {}
+        zone = {"time-zone": self.time_zone} if self.time_zone else {}
         aliases = {alias: names[0] if len(names) == 1 else names for alias, names in self.aliases.items() if names}
         fields = {"dimensions": self.dimensions, "measures": self.measures}
         trends = {} if self._has_trends else {"trends": False}

@@ -264,7 +264,7 @@ class SimulatedCluster(ApplicationCluster):
                 if stops:
                     loop.run_until_complete(asyncio.wait([*tasks, *stops], timeout=STOP_S))
         finally:
-            self.machine.threads.shut_down()
+            self.machine.threads.close()
             for quorum in self.hub.quorums.values():
                 quorum.store.close_now()
 
