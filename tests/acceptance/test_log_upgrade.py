@@ -13,9 +13,9 @@ from click.testing import CliRunner
 from app_framework.cli.program import program
 from tests.acceptance.cluster import cluster, until
 from tests.acceptance.former_releases import former_af as former_af
-from tests.distribution.written import committing
-from tests.distribution.written.comparison import Comparison
-from tests.distribution.written.planning import TABLES, configure, read_total, save, write
+from tests.distribution.log import committing
+from tests.distribution.log.comparison import Comparison
+from tests.distribution.log.planning import TABLES, configure, read_total, save, write
 
 pytestmark = pytest.mark.acceptance
 

@@ -10,8 +10,8 @@ from app_framework import Application, Autowired
 from app_framework._internal.current_user import NoUser, identify_user
 from app_framework.client import AsyncTables
 from app_framework.database.commits.request_keys import RequestKey, name_request
-from app_framework.distribution.writing.table_write import Caller, TableWrite, read_message, write_message
-from app_framework.distribution.written.row_log import Outcome
+from app_framework.distribution.forwarding.table_write import Caller, TableWrite, read_message, write_message
+from app_framework.distribution.log.row_log import Outcome
 from app_framework.security import Principal
 from app_framework.tables.operations import work_of
 from app_framework.tables.requests import TableRequest

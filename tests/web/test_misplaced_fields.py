@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.distribution.written.committing import app
-from tests.distribution.written.planning import configure, save
+from tests.distribution.log.committing import app
+from tests.distribution.log.planning import configure, save
 
 pytestmark = pytest.mark.slow
 READS = re.compile(r"/(query|explain|explain-change|drillthrough|prove|verify|try|sql)$|^/backups/")

@@ -17,11 +17,11 @@ from app_framework.database.versions.version import Branch
 from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.definition import QueryCubeDefinition
 from app_framework.distribution.discovery.description import DataNode as KnownDataCube
+from app_framework.distribution.forwarding.cube_writer import CubeCommit
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.query_cube import QueryCube
 from app_framework.distribution.serving.masks import MaskReport
-from app_framework.distribution.writing.cube_writer import CubeCommit
 from app_framework.messaging.memory import MemoryNetwork, router_of
 from app_framework.messaging.memory_router import TranscriptEntry
 from app_framework.olap.cube import Cube

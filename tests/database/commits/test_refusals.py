@@ -18,7 +18,7 @@ from app_framework.database.errors import (
 )
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
 from app_framework.database.model.schema import with_whole_copy
-from tests.distribution.written.small_log import PLACEMENT
+from tests.distribution.log.small_log import PLACEMENT
 
 pytestmark = pytest.mark.promise
 TABLES = [

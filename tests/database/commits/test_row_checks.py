@@ -11,7 +11,7 @@ from app_framework import Application
 from app_framework.database import Database, Insert, InvalidRowsError, ModelError, Source, Table
 from app_framework.olap import delete_where
 from app_framework.testing import DistributionTestHelper
-from tests.distribution.written.planning import configure, read_total, run_node, save, send, write
+from tests.distribution.log.planning import configure, read_total, run_node, save, send, write
 
 COLUMNS = {"id": "bigint", "size": "int", "code": "text", "pnl": "double[2]"}
 CHECKS = {"positive": "size > 0", "numeric": "CAST(code AS INTEGER) < 100"}
