@@ -170,7 +170,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "database.feeding.new_lines",
         "database.files.remote",
         "database.lakes",
-        "distribution.written.payloads",
+        "distribution.log.payloads",
         "inference.declarations",
         "olap.aggregates.running_sums",
         "olap.execution.arrow",
