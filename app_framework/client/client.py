@@ -151,8 +151,8 @@ class Client:
         self._opened: tuple[httpx.Client, FailoverClient] | None = None
         self._pid = 0
         self.cluster = Cluster(self)
-        self.cubes = Cubes(HttpCubeAccess(self))
-        self.cube_access = self.cubes.access
+        self.cube_access = HttpCubeAccess(self).with_mode(is_blocking=True)
+        self.cubes = Cubes(self)
         self.tables = Tables(HttpTableAccess(self))
         self.tasks = Tasks(self)
 

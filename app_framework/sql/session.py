@@ -63,7 +63,7 @@ class SharedSession:
         engine: Callable[[], AsyncEngine | Engine],
     ) -> None:
         self.__dict__.update(
-            _kind=kind, _opened=opened, engine=engine, _members=_read_members(is_async=kind is AsyncSession)
+            _kind=kind, _opened=opened, _engine=engine, _members=_read_members(is_async=kind is AsyncSession)
         )
 
     @property  # type: ignore[misc]
