@@ -37,6 +37,7 @@ def test_distributed_cubes_are_measured_alone_when_they_are_named() -> None:
         "written-rows",
         "written-loads",
         "late-node",
+        "moved-rows",
     ]
 
 

@@ -147,7 +147,6 @@ schemas:
         caption: Tracking
         description: An ordinary cube, with the keys that the parts lack.
         auto: false
-        facts: rows
         trends: true
         time-zone: UTC
         calendars: [dates]

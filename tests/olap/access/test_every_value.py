@@ -23,7 +23,6 @@ USERS = ("ant", "viewer")
 NOT_VARIED = {
     "measures": "their options are not varied, and couriers.yml has each of them once",
     "part": "it only chooses the expression of a level",
-    "facts": "it has no effect",
     "auto": "it adds names that the rules would have to hide",
 }
 PLACES = {

@@ -19,6 +19,9 @@ OTHER_METHODS = {
     *("discovery", "describe", "is_of", "of", "readable", "advise", "list_branches"),  # they read no rows of a branch
     *("open", "close", "rejoin", "start_distribution", "stop_distribution", "listen"),
     *("insert", "delete", "accept"),
+    # Steps of a read, which only the product calls, on a cube that is restricted already.
+    *("prepare", "plan_off_loop", "find_crowd_plan", "reading", "explain_reading", "build_cells", "annotated"),
+    *("federated_model", "connect", "list_used_columns"),
 }
 
 
