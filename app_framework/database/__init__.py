@@ -11,6 +11,9 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.columns import Column as Column
+    from app_framework._internal.tabular.errors import DatabaseError as DatabaseError, EngineError as EngineError
+    from app_framework._internal.tabular.row_problems import RowProblem as RowProblem
     from app_framework.database.commits.commit_listener import (
         CommitListener as CommitListener,
         CommitNews as CommitNews,
@@ -20,9 +23,7 @@ if TYPE_CHECKING:
     from app_framework.database.errors import (
         BranchConflictError as BranchConflictError,
         BranchExistsError as BranchExistsError,
-        DatabaseError as DatabaseError,
         DatabaseLockedError as DatabaseLockedError,
-        EngineError as EngineError,
         ExpressionError as ExpressionError,
         InvalidRowsError as InvalidRowsError,
         ModelError as ModelError,
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
         QueryTimeoutError as QueryTimeoutError,
         RejectsFullError as RejectsFullError,
         ResultTooLargeError as ResultTooLargeError,
-        RowProblem as RowProblem,
         TooManyCommitsError as TooManyCommitsError,
         TooManyRejectedError as TooManyRejectedError,
         TooManyStreamsError as TooManyStreamsError,
@@ -49,12 +49,7 @@ if TYPE_CHECKING:
         Insert as Insert,
     )
     from app_framework.database.model.datatype import DataType as DataType
-    from app_framework.database.model.schema import (
-        Column as Column,
-        Reference as Reference,
-        Table as Table,
-        TableSchema as TableSchema,
-    )
+    from app_framework.database.model.schema import Reference as Reference, Table as Table, TableSchema as TableSchema
     from app_framework.database.model.source import Source as Source
     from app_framework.database.versions.receipt import Receipt as Receipt
     from app_framework.database.versions.version import Branch as Branch
@@ -62,15 +57,16 @@ if TYPE_CHECKING:
 lazy_exports(
     globals(),
     {
+        "app_framework._internal.tabular.columns": ["Column"],
+        "app_framework._internal.tabular.errors": ["DatabaseError", "EngineError"],
+        "app_framework._internal.tabular.row_problems": ["RowProblem"],
         "app_framework.database.commits.commit_listener": ["CommitListener", "CommitNews"],
         "app_framework.database.database": ["Database"],
         "app_framework.database.engine.stream": ["RowStream"],
         "app_framework.database.errors": [
             "BranchConflictError",
             "BranchExistsError",
-            "DatabaseError",
             "DatabaseLockedError",
-            "EngineError",
             "ExpressionError",
             "InvalidRowsError",
             "ModelError",
@@ -80,7 +76,6 @@ lazy_exports(
             "QueryTimeoutError",
             "RejectsFullError",
             "ResultTooLargeError",
-            "RowProblem",
             "TooManyCommitsError",
             "TooManyRejectedError",
             "TooManyStreamsError",
@@ -91,7 +86,7 @@ lazy_exports(
         "app_framework.database.limits": ["DatabaseLimits"],
         "app_framework.database.model.changes": ["BadRow", "Commit", "Condition", "Delete", "Insert"],
         "app_framework.database.model.datatype": ["DataType"],
-        "app_framework.database.model.schema": ["Column", "Reference", "Table", "TableSchema"],
+        "app_framework.database.model.schema": ["Reference", "Table", "TableSchema"],
         "app_framework.database.model.source": ["Source"],
         "app_framework.database.versions.receipt": ["Receipt"],
         "app_framework.database.versions.version": ["Branch"],

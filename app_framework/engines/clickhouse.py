@@ -20,9 +20,10 @@ from sqlglot import exp
 from typing_extensions import override
 
 from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
+from app_framework._internal.tabular.errors import EngineError
 from app_framework._internal.text.time_zones import is_offset
 from app_framework.database.engine.result_size import check_size, find_transfer_limit
-from app_framework.database.errors import EngineError, QueryTimeoutError, ResponseTooLargeError
+from app_framework.database.errors import QueryTimeoutError, ResponseTooLargeError
 from app_framework.engines.clickhouse_sql import TRANSLATOR, ZONE
 from app_framework.engines.clickhouse_tables import BY_PARTITION, Definition, find_definitions, merges_across_partitions
 from app_framework.engines.clickhouse_values import split_values

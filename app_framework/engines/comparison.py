@@ -13,8 +13,8 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from operator import itemgetter
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
-from app_framework.database.errors import EngineError
 from app_framework.engines.engine import CellEngine, NativeValue
 from app_framework.engines.errors import InexactError, UntranslatableError
 from app_framework.engines.translation import EngineQuery, EngineTable

@@ -16,8 +16,9 @@ from uuid import uuid4
 from sqlglot import exp
 from typing_extensions import override
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.result_size import check_size, find_transfer_limit
-from app_framework.database.errors import EngineError, QueryTimeoutError
+from app_framework.database.errors import QueryTimeoutError
 from app_framework.engines.conversions import TEXTS
 from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineFailedError, InexactError, UntranslatableError

@@ -15,8 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Literal, cast
 
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.database import Database, core_of
-from app_framework.database.errors import InvalidRowsError, RowProblem, TooManyCommitsError
+from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
 from app_framework.database.files.compression import compression_of
 from app_framework.database.files.formats import FileFormat, format_of
 from app_framework.database.files.settings import RECOGNISED, FileSettings

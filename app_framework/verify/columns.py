@@ -17,9 +17,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from app_framework._internal.tabular.columns import Column
 from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.datatype import DataType
-from app_framework.database.model.schema import Column, Reference
+from app_framework.database.model.schema import Reference
 from app_framework.verify.names import named
 
 STEPS_MAX = 6

@@ -10,9 +10,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.engine.duckdb import MEMORY, Engine
-from app_framework.database.errors import EngineError
 from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.versions.branches import MASTER

@@ -10,8 +10,9 @@ from random import Random
 from threading import Event
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.stand_ins import StandInError
-from app_framework.database.errors import EngineError, QueryTimeoutError
+from app_framework.database.errors import QueryTimeoutError
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError

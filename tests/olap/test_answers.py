@@ -13,8 +13,8 @@ from typing import Any, cast
 
 import pytest
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database import Database, DatabaseLimits, OverloadedError, QueryTimeoutError, Source, Table
-from app_framework.database.errors import EngineError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowError, QueryError, TooLargeError
 from app_framework.olap.execution import arrow
 from app_framework.olap.execution.diagnosis import diagnose

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import sample_app
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.olap import AGGREGATIONS as OF_CUBES, Cube
 from app_framework.testing import CubeTester, WrongAnswerError, verify
 from app_framework.verify import verification

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.commits.compression import QUIET_S, Compression
 from app_framework.database.engine.memory_guard import MemoryGuard
-from app_framework.database.errors import EngineError
 from app_framework.database.versions.history import HIDDEN_ROW_BYTES, PREFIX, Effect, rewrite_rows
 
 if TYPE_CHECKING:

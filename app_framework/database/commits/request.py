@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from app_framework._internal.tabular.row_problems import RejectedRow
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.request_keys import RequestKey
 from app_framework.database.commits.staging import RowReader
 from app_framework.database.model.changes import Change, Insert, OnError
-from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.model.values import Bound
 from app_framework.database.versions.receipt import Receipt

@@ -7,7 +7,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import ModelProblem, RowProblem
+from app_framework._internal.tabular.row_problems import RowProblem
+from app_framework.database.errors import ModelProblem
 from app_framework.database.model.quoting import ROW_NUMBER, literal, names, quote
 from app_framework.database.model.rows import whole
 from app_framework.database.versions.branches import Overlay

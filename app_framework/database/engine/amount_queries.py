@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.model.amounts import write_tables
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.rows import Row

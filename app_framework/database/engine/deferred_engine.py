@@ -6,8 +6,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from app_framework._internal.system.machine import data_memory_bytes, processors
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
-from app_framework.database.errors import DatabaseError
 
 AMPLE_MEMORY_BYTES = 64_000_000
 """A memory limit with which an empty database certainly opens."""

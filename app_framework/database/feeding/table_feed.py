@@ -14,8 +14,8 @@ from statistics import median_low
 from typing import Any, ClassVar
 
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database.database import Database, core_of
-from app_framework.database.errors import DatabaseError
 from app_framework.database.feeding.refresh_queue import RefreshQueue
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Commit

@@ -7,7 +7,8 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
-from app_framework.database.errors import DatabaseError, InvalidRowsError
+from app_framework._internal.tabular.errors import DatabaseError
+from app_framework.database.errors import InvalidRowsError
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.lakes.snapshot import LakeSnapshot, library_errors
 from app_framework.database.model.quoting import quote

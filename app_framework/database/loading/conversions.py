@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from app_framework.database.model.columns import write_conversion
+from app_framework._internal.tabular.columns import write_conversion
 from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.quoting import quote
 

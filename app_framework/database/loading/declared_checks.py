@@ -8,7 +8,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import EngineError, ExpressionError, ModelProblem
+from app_framework._internal.tabular.errors import EngineError
+from app_framework.database.errors import ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.row_check import RowCheck

@@ -53,7 +53,7 @@ def read_files(
     """Yield the query for the rows of a table's files with a session of its own, without loading them."""
     source = table.source
     assert source is not None
-    naming = ColumnNaming.of(table)
+    naming = name_columns(table)
     with fetch_files(files, engine) as local:
         if source.format == "parquet":
             with closing(engine.cursor()) as cursor:
@@ -83,7 +83,7 @@ def parse_files(
         # The cube of opened files follows the types, so it would lack such a column instead of refusing it.
         keeps_ambiguous=table.load_listener is None,
         progress=progress,
-        naming=ColumnNaming.of(table),
+        naming=name_columns(table),
     )
 
 
@@ -215,3 +215,8 @@ def number_source_rows(table: Table, select: str) -> str:
 def write_trimmed(text: str) -> str:
     """Return the SQL of a text without the spaces around it. A text of spaces becomes a missing value."""
     return f"nullif(trim({text}), '')"
+
+
+def name_columns(table: Table) -> ColumnNaming:
+    """Return the names that a table declares for the columns of its files."""
+    return ColumnNaming(table.source.file_column if table.source else "", table.renamed_columns)

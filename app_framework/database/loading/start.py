@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database.commits.history_check import HistoryCheck
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
 from app_framework.database.commits.row_checks import check_branch_rows
-from app_framework.database.errors import DatabaseError, ResultTooLargeError
+from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.loading.declared_checks import add_checks
 from app_framework.database.loading.load_stamps import UnreachedSource, forget_used_discards
 from app_framework.database.loading.start_plan import RefusedStartError, StartPlan

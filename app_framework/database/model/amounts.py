@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from app_framework.database.model.columns import misfit, write_conversion
+from app_framework._internal.tabular.columns import misfit, write_conversion
 from app_framework.database.model.datatype import DOUBLE, DataType
 from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema

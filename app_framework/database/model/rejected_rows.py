@@ -4,30 +4,16 @@ from __future__ import annotations
 
 import errno
 import itertools
-import json
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
 from app_framework._internal.system.durability import sync_descriptor
-from app_framework.database.errors import DatabaseError, DiskFullError, RejectsFullError, RowProblem
-
-
-@dataclass(frozen=True, slots=True)
-class RejectedRow:
-    """A row that a commit left out."""
-
-    row: int  # the number of the row, from 1
-    problems: tuple[RowProblem, ...]  # the problems of the row
-    values: Mapping[str, object]  # the values by column, as text if they could not be read
-
-    def line(self) -> str:
-        """Return the row as a line of JSON."""
-        problems = [{"column": problem.column or None, "detail": problem.detail} for problem in self.problems]
-        document = {"row": self.row, "problems": problems, "values": dict(self.values)}
-        return json.dumps(document, ensure_ascii=False, default=str)
+from app_framework._internal.tabular.errors import DatabaseError
+from app_framework._internal.tabular.row_problems import RejectedRow
+from app_framework.database.errors import DiskFullError, RejectsFullError
 
 
 @dataclass(frozen=True, slots=True)

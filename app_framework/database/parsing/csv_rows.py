@@ -9,10 +9,9 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from app_framework.database.errors import RowProblem
+from app_framework._internal.tabular.row_problems import RejectedRow, RowProblem
 from app_framework.database.files.encoding import TextForm
 from app_framework.database.files.errors import FileRefusedError, setting
-from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.csv_layout import COLUMNS_MAX, COMMENT, VALUE_CHARS_MAX, CsvLayout, CsvReader, width
 

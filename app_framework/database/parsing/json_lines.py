@@ -16,9 +16,9 @@ from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 from itertools import islice, pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from app_framework.database.errors import DatabaseError
+from app_framework._internal.tabular.errors import DatabaseError
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.encoding import UTF_8, TextForm
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.quoting import literal, literal_or_null, quote
@@ -27,9 +27,6 @@ from app_framework.database.parsing.flattening import SAMPLE_OBJECTS, Flattener,
 from app_framework.database.parsing.json_list import copy_as_lines
 from app_framework.database.parsing.json_rows import JsonNumber
 from app_framework.database.parsing.text_file import FILE_NUMBER, ROW, TextFile, literal_path, select_by_file
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 BYTES_MIN = 1 << 18
 """The size below which converting a file takes less time than checking it."""
@@ -179,7 +176,7 @@ class JsonLines:
 
 
 def json_lines(
-    cursor: Cursor, source: SourceFile, form: TextForm, copy: Path, *, flatten: bool, texts: Collection[str]
+    cursor: Session, source: SourceFile, form: TextForm, copy: Path, *, flatten: bool, texts: Collection[str]
 ) -> JsonLines | None:
     """Return a file as the engine reads it, or None if it has to be converted.
 
@@ -202,7 +199,7 @@ def json_lines(
 
 
 def _check_lines(
-    cursor: Cursor, source: SourceFile, form: TextForm, flatten: bool, texts: Collection[str]
+    cursor: Session, source: SourceFile, form: TextForm, flatten: bool, texts: Collection[str]
 ) -> JsonLines | None:
     try:
         with source.path.open(encoding=UTF_8) as file:

@@ -10,6 +10,8 @@ from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.row_problems import RejectedRow
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.compression import unpacked
 from app_framework.database.files.encoding import UTF_8, TextForm, text_form
 from app_framework.database.files.errors import FileRefusedError
@@ -19,7 +21,6 @@ from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.file_doubt import FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
-from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.version_columns import HIDDEN
 from app_framework.database.parsing.cell_range import CellRange
 from app_framework.database.parsing.csv_layout import CsvLayout, column_name, csv_layout, csv_signs
@@ -33,7 +34,6 @@ from app_framework.database.parsing.table_check import check_table
 from app_framework.database.parsing.text_file import TextFile
 
 if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.parsing.spreadsheet import Sheet
 
 COPIED_BYTES_MIN = 1 << 16
@@ -97,7 +97,7 @@ class FileReading:
 
 
 def prepare(
-    source: SourceFile, written: FileFormat, reading: FileReading, folder: Path, cursor: Cursor
+    source: SourceFile, written: FileFormat, reading: FileReading, folder: Path, cursor: Session
 ) -> PreparedFile:
     """Recognise the format of a file, and convert it to CSV if the engine cannot read it.
 
@@ -199,7 +199,7 @@ def as_csv(
 
 
 def _lines(
-    source: SourceFile, written: FileFormat, reading: FileReading, folder: Path, cursor: Cursor
+    source: SourceFile, written: FileFormat, reading: FileReading, folder: Path, cursor: Session
 ) -> PreparedFile | None:
     """Return a file of JSON that the engine reads directly, or None."""
     settings = reading.settings

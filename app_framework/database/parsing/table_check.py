@@ -9,6 +9,7 @@ from itertools import islice, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.encoding import TextForm
 from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import FileSettings
@@ -23,7 +24,6 @@ from app_framework.database.parsing.total_labels import TOTAL_AMONG_WORDS, TOTAL
 from app_framework.database.parsing.total_rows import HAS_SUM, CsvRecord, FoundTotals, TotalFinder
 
 if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.parsing.spreadsheet import Sheet
 
 SEARCHED_BYTES_MAX = 16 << 20
@@ -56,7 +56,7 @@ def check_table(
     settings: FileSettings,
     file: str,
     sheet: Sheet | None = None,
-    cursor: Cursor | None = None,
+    cursor: Session | None = None,
     *,
     is_write: bool = False,
 ) -> CheckedTable:
@@ -86,7 +86,7 @@ class _Check:
         settings: FileSettings,
         file: str,
         sheet: Sheet | None,
-        cursor: Cursor | None,
+        cursor: Session | None,
     ) -> None:
         self._records = records
         self._layout = layout

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.model.renamed_columns import RenamedColumns, find_new_names, list_previous_names
-from app_framework.database.model.schema import Table
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,11 +15,6 @@ class ColumnNaming:
 
     file_column: str = ""  # the column with the file of each row; empty for none
     renamed: RenamedColumns = field(default_factory=dict)
-
-    @classmethod
-    def of(cls, table: Table) -> ColumnNaming:
-        """Return the names that a table declares."""
-        return cls(table.source.file_column if table.source else "", table.renamed_columns)
 
     def align_files(self, headers: Sequence[Collection[str]]) -> list[dict[str, str]]:
         """Return for each file the new names of the columns that the files have under several names.

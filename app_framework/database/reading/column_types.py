@@ -12,8 +12,9 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.datatype import BIGINT, BOOLEAN, DOUBLE, VARCHAR, DataType
@@ -37,9 +38,6 @@ from app_framework.database.reading.column_notes import (
 )
 from app_framework.database.reading.file_notations import ChosenNotations, FileNotations, MixedColumn, MixedNotation
 from app_framework.database.reading.notation_choice import NotationChoice
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 SAMPLE_ROWS, SAMPLE_ROWS_MIN, SAMPLE_CELLS = 1_000, 20, 200_000
 """The number of rows that propose types: fewer if they have many columns."""
@@ -143,7 +141,7 @@ class ColumnTypes:
 
     def __init__(
         self,
-        reader: Cursor,
+        reader: Session,
         rows: str,
         choice: NotationChoice,
         *,

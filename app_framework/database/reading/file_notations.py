@@ -11,10 +11,10 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.errors import FileRefusedError, join_names, setting
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import literal, quote
@@ -22,9 +22,6 @@ from app_framework.database.parsing.notation import Notation, dates
 from app_framework.database.parsing.text_file import FILE_NUMBER
 from app_framework.database.reading.column_notes import ColumnNote, advise_keeping
 from app_framework.database.reading.notation_choice import NotationChoice
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 SHAPES_MAX = 500
 """The most texts of a column that propose notations. They differ in more than their digits."""
@@ -117,7 +114,7 @@ class FileNotations:
         files: the files, in the order of their numbers.
     """
 
-    def __init__(self, cursor: Cursor, rows: str, files: Sequence[FileStyle]) -> None:
+    def __init__(self, cursor: Session, rows: str, files: Sequence[FileStyle]) -> None:
         self.rows = rows
         self.files = files
         self._cursor = cursor

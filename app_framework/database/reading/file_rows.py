@@ -11,13 +11,13 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import InvalidRowsError, RowProblem
+from app_framework._internal.tabular.row_problems import RejectedRow, RowProblem
+from app_framework.database.errors import InvalidRowsError
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.settings import FileSettings
 from app_framework.database.files.source_file import SourceFile
 from app_framework.database.model.columns import PROBLEMS_MAX
 from app_framework.database.model.quoting import quote
-from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.parsing.csv_layout import column_name
 from app_framework.database.parsing.text_file import ROW

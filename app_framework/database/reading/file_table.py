@@ -13,9 +13,11 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from app_framework.database.errors import DatabaseError, EngineError, RowProblem
+from app_framework._internal.tabular.errors import DatabaseError, EngineError
+from app_framework._internal.tabular.row_problems import RejectedRow, RowProblem
+from app_framework._internal.tabular.sessions import Session, SessionSource
 from app_framework.database.files.encoding import PIECE_BYTES
 from app_framework.database.files.errors import FileRefusedError, setting
 from app_framework.database.files.formats import FileFormat
@@ -25,7 +27,6 @@ from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataT
 from app_framework.database.model.file_doubt import ColumnUse, FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.quoting import literal, quote
-from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.model.rows import Row
 from app_framework.database.model.values import ValueRefusedError, shown, value_reader
 from app_framework.database.parsing.csv_layout import known_names
@@ -47,9 +48,6 @@ from app_framework.database.reading.file_sets import advice_for, doubt_columns, 
 from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
 from app_framework.database.reading.notation_choice import NotationChoice
 from app_framework.database.reading.same_rows import find_same_rows
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor, Engine
 
 FILES_MANY = 20
 WARNINGS_MAX = 10
@@ -83,7 +81,7 @@ class FileTable:
 
     def __init__(
         self,
-        cursor: Cursor,
+        cursor: Session,
         files: Sequence[PreparedFile],
         settings: FileSettings,
         declared: Mapping[str, DataType],
@@ -378,7 +376,7 @@ class FileReader:
         engine: the engine that reads them. The caller closes it.
     """
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: SessionSource) -> None:
         self.engine = engine
         self._opened = ExitStack()
         self._scratch = self._opened.enter_context(engine.temporary_folder())
@@ -457,7 +455,7 @@ def _name_columns(files: Sequence[PreparedFile], naming: ColumnNaming) -> list[P
 
 
 def _table(
-    cursor: Cursor, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path], file_column: str
+    cursor: Session, files: Sequence[PreparedFile], reading: FileReading, folders: Iterator[Path], file_column: str
 ) -> FileTable:
     settings = reading.settings
     read = partial(
@@ -477,7 +475,7 @@ def _table(
         return read(cursor, files, settings, reading.declared)
 
 
-def _is_readable(cursor: Cursor, prepared: PreparedFile, settings: FileSettings) -> bool:
+def _is_readable(cursor: Session, prepared: PreparedFile, settings: FileSettings) -> bool:
     """Return whether the engine reads every row."""
     with suppress(DatabaseError):
         if prepared.layout is not None and not prepared.text.numbered:  # otherwise, it was written for the engine

@@ -5,14 +5,11 @@
 from __future__ import annotations
 
 from math import isclose
-from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
 from app_framework.database.model.quoting import literal, quote
 from app_framework.database.parsing.total_labels import TOTAL_TEXT, may_be_name
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 SEARCHED_BYTES_MAX = 1 << 20
 """The largest source that is read once more for such a row. Reports are smaller."""
@@ -20,7 +17,7 @@ COLUMNS_MAX = 50
 """The most columns of texts, and of numbers, that are examined."""
 
 
-def doubt_labelled_sum(cursor: Cursor, rows: str, where: str, file: str) -> FileDoubt | None:
+def doubt_labelled_sum(cursor: Session, rows: str, where: str, file: str) -> FileDoubt | None:
     """Return the doubt about rows that say only "total" and have the sum of all others.
 
     Args:

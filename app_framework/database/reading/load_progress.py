@@ -6,13 +6,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
+from app_framework._internal.tabular.sessions import Session
 from app_framework._internal.text.progress import ProgressBar, is_shown
 from app_framework.database.files.source_file import SourceFile
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 T = TypeVar("T")
 
@@ -42,16 +40,16 @@ class LoadProgress:
             before += size
             yield part
 
-    def checking(self, cursor: Cursor) -> AbstractContextManager[None]:
+    def checking(self, cursor: Session) -> AbstractContextManager[None]:
         """Follow the queries that check the values."""
         return self._following(cursor, PREPARED, CHECKED)
 
-    def loading(self, cursor: Cursor, *, is_all: bool = False) -> AbstractContextManager[None]:
+    def loading(self, cursor: Session, *, is_all: bool = False) -> AbstractContextManager[None]:
         """Follow the statement that reads the rows. `is_all` is true for files that need no other stage."""
         return self._following(cursor, 0.0 if is_all else CHECKED, 1.0)
 
     @contextmanager
-    def _following(self, cursor: Cursor, start: float, end: float) -> Iterator[None]:
+    def _following(self, cursor: Session, start: float, end: float) -> Iterator[None]:
         if self._bar is None:
             yield
             return

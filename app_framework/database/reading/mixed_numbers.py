@@ -9,16 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.columns import misfit
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.errors import join_names, setting
-from app_framework.database.model.columns import misfit
 from app_framework.database.model.datatype import DOUBLE, DataType
 from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 FRACTION_DIGITS = (2, 4, 6, 9)
 """The numbers of places that are tried for floats beside exact numbers."""
@@ -36,7 +33,7 @@ class NumberFiles:
 
 
 def choose_common_type(
-    cursor: Cursor, column: str, parts: Sequence[NumberFiles], declared: DataType | None
+    cursor: Session, column: str, parts: Sequence[NumberFiles], declared: DataType | None
 ) -> tuple[DataType, LoadWarning | FileDoubt | None]:
     """Return the type to which each file's numbers are converted, and a warning or a doubt unless it is exact.
 
@@ -67,18 +64,18 @@ def choose_common_type(
     return DOUBLE, _describe_floats(column, floats, exact, fitting)
 
 
-def _holds(cursor: Cursor, kind: DataType, parts: Sequence[NumberFiles]) -> bool:
+def _holds(cursor: Session, kind: DataType, parts: Sequence[NumberFiles]) -> bool:
     return not any(_finds(cursor, part, misfit("number", part.type, kind)) for part in parts if part.type != kind)
 
 
-def _keeps_digits(cursor: Cursor, part: NumberFiles) -> bool:
+def _keeps_digits(cursor: Session, part: NumberFiles) -> bool:
     """Return whether the nearest double of each number is written like that number."""
     double = "CAST(number AS DOUBLE)"
     written = f"CAST({double} AS VARCHAR)" if part.type.scale else double
     return not _finds(cursor, part, f"TRY_CAST({written} AS {part.type.sql}) IS DISTINCT FROM number")
 
 
-def _finds(cursor: Cursor, part: NumberFiles, condition: str) -> bool:
+def _finds(cursor: Session, part: NumberFiles, condition: str) -> bool:
     return bool(cursor.rows(f"SELECT 1 FROM ({part.values}) WHERE {condition} LIMIT 1"))
 
 

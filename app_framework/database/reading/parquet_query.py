@@ -9,18 +9,17 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import compress, count
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.columns import Column, fits, misfit, write_conversion
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.files.errors import FileRefusedError, join_names
 from app_framework.database.files.formats import check_format
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.files.source_file import SourceFile
-from app_framework.database.model.columns import fits, misfit, write_conversion
 from app_framework.database.model.datatype import DataType, exact_types
 from app_framework.database.model.file_doubt import FileDoubt
 from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.quoting import literal_or_null, quote
-from app_framework.database.model.schema import Column
 from app_framework.database.model.version_columns import HIDDEN
 from app_framework.database.parsing.text_file import FILE_NUMBER, hides_file_index, literal_path, select_by_file
 from app_framework.database.reading.column_naming import AS_IN_FILES, ColumnNaming
@@ -30,9 +29,6 @@ from app_framework.database.reading.missing_columns import find_missing_columns
 from app_framework.database.reading.mixed_numbers import NumberFiles, choose_common_type
 from app_framework.database.reading.notation_choice import NotationChoice
 from app_framework.database.reading.same_rows import find_same_rows
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 _FolderValue = tuple[str, str | None]
 
@@ -64,7 +60,7 @@ class _ParquetFile:
 
 
 def parquet_query(
-    cursor: Cursor,
+    cursor: Session,
     files: Sequence[SourceFile],
     types: Mapping[str, DataType],
     naming: ColumnNaming = AS_IN_FILES,
@@ -105,7 +101,7 @@ def parquet_query(
     )
 
 
-def _doubt_columns(cursor: Cursor, files: Sequence[_ParquetFile], naming: ColumnNaming) -> list[FileDoubt]:
+def _doubt_columns(cursor: Session, files: Sequence[_ParquetFile], naming: ColumnNaming) -> list[FileDoubt]:
     """Return the doubts about the columns that files with rows lack."""
     headers = [(file.source.name, [*file.names, *file.source.folder]) for file in files]
     if len({frozenset(columns) for _, columns in headers}) == 1:
@@ -113,7 +109,7 @@ def _doubt_columns(cursor: Cursor, files: Sequence[_ParquetFile], naming: Column
     return find_missing_columns(compress(headers, _count_rows(cursor, files)), naming.renamed)
 
 
-def _find_copies(cursor: Cursor, files: Sequence[_ParquetFile]) -> list[list[SourceFile]]:
+def _find_copies(cursor: Session, files: Sequence[_ParquetFile]) -> list[list[SourceFile]]:
     if len(files) == 1:
         return []
     counts = _count_rows(cursor, files)
@@ -127,14 +123,14 @@ def _find_copies(cursor: Cursor, files: Sequence[_ParquetFile]) -> list[list[Sou
     return [[files[number].source for number in group] for group in find_same_rows(cursor, traits, select, columns)]
 
 
-def _count_rows(cursor: Cursor, files: Sequence[_ParquetFile]) -> list[object]:
+def _count_rows(cursor: Session, files: Sequence[_ParquetFile]) -> list[object]:
     paths = ", ".join(literal_path(file.source.path) for file in files)
     rows = cursor.rows(f"SELECT file_name, num_rows FROM parquet_file_metadata([{paths}])")
     counts = {Path(str(name)): size for name, size in rows}
     return [counts.get(file.source.path, True) for file in files]
 
 
-def convert_columns(cursor: Cursor, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
+def convert_columns(cursor: Session, rows: str, types: Mapping[str, DataType]) -> SourceQuery:
     """Return a query with the required types, and with names that a table can have.
 
     Raises:
@@ -174,7 +170,7 @@ def _rename_reserved_columns(columns: Iterable[str]) -> dict[str, str]:
     }
 
 
-def _describe_files(cursor: Cursor, files: Sequence[SourceFile], naming: ColumnNaming) -> list[_ParquetFile]:
+def _describe_files(cursor: Session, files: Sequence[SourceFile], naming: ColumnNaming) -> list[_ParquetFile]:
     """Return files with what decides whether the engine can read them together."""
     if len(files) == 1 and not naming.file_column:
         return [_ParquetFile(files[0])]
@@ -198,7 +194,7 @@ def _describe_files(cursor: Cursor, files: Sequence[SourceFile], naming: ColumnN
 
 
 def _align_numbers(
-    cursor: Cursor, files: Sequence[_ParquetFile], declared: Mapping[str, DataType]
+    cursor: Session, files: Sequence[_ParquetFile], declared: Mapping[str, DataType]
 ) -> tuple[list[_ParquetFile], list[LoadWarning | FileDoubt]]:
     """Return files that convert the columns which have floats in only some of them, and the remarks on these."""
     places: dict[str, dict[Column, list[int]]] = {}
@@ -236,7 +232,7 @@ def _select_numbers(column: Column, files: Sequence[SourceFile]) -> NumberFiles:
 
 
 def _describe_texts(
-    cursor: Cursor, files: Sequence[_ParquetFile], declared: Iterable[str]
+    cursor: Session, files: Sequence[_ParquetFile], declared: Iterable[str]
 ) -> Iterator[LoadWarning | FileDoubt]:
     """Yield a warning and a doubt for each column whose numbers or dates become text beside that of other files."""
     texts: dict[str, list[tuple[SourceFile, str]]] = {}
@@ -268,14 +264,14 @@ def _select_file(file: SourceFile) -> str:
     return f"FROM read_parquet({literal_path(file.path)}, hive_partitioning = false)"
 
 
-def _write_example(cursor: Cursor, rows: str, column: str) -> str:
+def _write_example(cursor: Session, rows: str, column: str) -> str:
     """Return the part of a message that shows a value of a column. It is empty if there is none."""
     name = quote(column)
     found = cursor.rows(f"SELECT left(CAST({name} AS VARCHAR), 40) FROM ({rows}) WHERE {name} IS NOT NULL LIMIT 1")
     return f" (such as {found[0][0]!r})" if found else ""
 
 
-def _select_all_rows(cursor: Cursor, files: Sequence[_ParquetFile], file_column: str) -> str:
+def _select_all_rows(cursor: Session, files: Sequence[_ParquetFile], file_column: str) -> str:
     """Return the query for all rows, with additional columns from the names of the files and their folders."""
     alike: dict[tuple[tuple[_FolderValue, ...], object], list[_ParquetFile]] = {}
     for number, file in enumerate(files):
@@ -304,7 +300,7 @@ def _select_all_rows(cursor: Cursor, files: Sequence[_ParquetFile], file_column:
     return queries[0] if len(queries) == 1 else " UNION ALL BY NAME ".join(_preserve_digits(cursor, queries))
 
 
-def _preserve_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
+def _preserve_digits(cursor: Session, queries: Sequence[str]) -> Iterator[str]:
     """Yield queries whose decimals keep their digits when the engine puts the rows together."""
     columns = [{column.name.casefold(): column for column in cursor.describe(query)} for query in queries]
     types: dict[str, list[DataType]] = {}
@@ -317,7 +313,7 @@ def _preserve_digits(cursor: Cursor, queries: Sequence[str]) -> Iterator[str]:
         yield f"SELECT * REPLACE ({replaced}) FROM ({query})" if replaced else query
 
 
-def _write_folder_values(cursor: Cursor, folders: Sequence[tuple[_FolderValue, ...]]) -> dict[_FolderValue, str]:
+def _write_folder_values(cursor: Session, folders: Sequence[tuple[_FolderValue, ...]]) -> dict[_FolderValue, str]:
     """Return the SQL of the values in the names of folders. Their type is found as for a column of text."""
     texts: dict[str, dict[str | None, None]] = {}
     for name, value in (item for folder in folders for item in folder):

@@ -5,20 +5,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.model.quoting import quote
 from app_framework.database.parsing.text_file import FILE_NUMBER
-
-if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
 
 SelectFiles = Callable[[Sequence[int]], str]
 """Returns a query for the rows of the files with some numbers, which are in its column `FILE_NUMBER`."""
 
 
 def find_same_rows(
-    cursor: Cursor, traits: Mapping[int, Hashable], select: SelectFiles, columns: Sequence[str]
+    cursor: Session, traits: Mapping[int, Hashable], select: SelectFiles, columns: Sequence[str]
 ) -> list[list[int]]:
     """Return the numbers of the files with the same rows, in groups. Files without rows are in none.
 

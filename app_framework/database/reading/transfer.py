@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.sessions import Session
     from app_framework.database.engine.duckdb import Cursor
 
 SENT_AS_TEXT = ("HUGEINT", "UHUGEINT", "UUID")
@@ -18,7 +19,7 @@ SENT_AS_TEXT = ("HUGEINT", "UHUGEINT", "UUID")
 
 
 @contextmanager
-def transferred(query: str, source: Cursor, target: Cursor, name: str) -> Iterator[str]:
+def transferred(query: str, source: Session, target: Cursor, name: str) -> Iterator[str]:
     """Let a cursor of another engine read the result of a query.
 
     Args:

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 from app_framework._internal.current_user import identify_user
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.row_json import include_index, write_values
 from app_framework.database.commits.request_keys import RequestKey, digest_write
-from app_framework.database.errors import RowProblem
 from app_framework.database.files.formats import FileFormat
 from app_framework.database.model.columns import is_arrow
 from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json

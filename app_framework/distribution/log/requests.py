@@ -7,14 +7,9 @@ from dataclasses import dataclass, field, replace
 from itertools import accumulate, pairwise
 from typing import Literal
 
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.commits.request_keys import RequestKey, digest_write
-from app_framework.database.errors import (
-    BranchConflictError,
-    BranchExistsError,
-    InvalidRowsError,
-    NoSuchBranchError,
-    RowProblem,
-)
+from app_framework.database.errors import BranchConflictError, BranchExistsError, InvalidRowsError, NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.forwarding.table_write import Caller, TableWrite, list_sent_fields

@@ -16,13 +16,13 @@ from typing_extensions import override
 
 from app_framework._internal.concurrency.background import wait_briefly
 from app_framework._internal.result_warnings import DOCUMENTS
+from app_framework._internal.tabular.row_problems import RejectedRow
 from app_framework._internal.text.json_text import parse, write
 from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.misfits import Misfits, drop_unwanted_misfits, round_to_scale
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete, IncomingRow, Insert
 from app_framework.database.model.keys import KeyCondition, with_keys
-from app_framework.database.model.rejected_rows import RejectedRow
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.database.versions.receipt import Receipt
 from app_framework.documents.databases import DocumentDatabases

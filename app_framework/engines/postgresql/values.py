@@ -12,7 +12,7 @@ import pyarrow.compute as pc
 from psycopg import sql
 from psycopg.types.string import TextLoader
 
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.engines.errors import UntranslatableError
 from app_framework.engines.number_types import DIGITS_MAX
 from app_framework.engines.postgresql.fragments import MARGIN, MARK

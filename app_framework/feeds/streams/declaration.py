@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from hashlib import blake2b
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.staging import find_unique_references
-from app_framework.database.errors import EngineError, ExpressionError, ModelError, ModelProblem
+from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
 from app_framework.database.loading.source_rows import write_condition
 from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.renamed_columns import list_renames

@@ -8,9 +8,9 @@ from typing import Any
 
 import orjson
 
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.json_text import parse
 from app_framework.database.commits.staging import RowReader
-from app_framework.database.errors import RowProblem
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.properties import SourceProperties
 from app_framework.database.streams.keyed_changes import Dismissal, KeyedChange

@@ -10,7 +10,8 @@ from datetime import date
 from pathlib import Path
 from statistics import median
 
-from app_framework.database.errors import DatabaseError, ExpressionError
+from app_framework._internal.tabular.errors import DatabaseError
+from app_framework.database.errors import ExpressionError
 from app_framework.database.files.errors import FileRefusedError, join_names
 from app_framework.database.files.source_file import is_remote
 from app_framework.database.loading.source_comparison import COMPARED_BYTES_MAX, select_as_declared

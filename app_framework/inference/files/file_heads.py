@@ -12,7 +12,7 @@ from pathlib import Path
 from pkgutil import resolve_name
 from tempfile import TemporaryDirectory
 
-from app_framework.database.errors import DatabaseError
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database.files.compression import unpacked
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat, check_format

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from app_framework.database.errors import DatabaseError
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database.files.compression import unpacked
 from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.files.formats import FORMATS, FileFormat

@@ -9,7 +9,8 @@ from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework._internal.tabular.errors import EngineError
+from app_framework.database.errors import ResultTooLargeError
 from app_framework.olap.aggregates.advisor import Advice, Adviser
 from app_framework.olap.aggregates.maker import Build
 from app_framework.olap.aggregates.misses import ESTIMATE_COST, Miss, Misses

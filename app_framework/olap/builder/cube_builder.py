@@ -14,12 +14,13 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.columns import Column
 from app_framework.database.database import core_of
 from app_framework.database.expressions.parser import Expression, column_text
 from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
 from app_framework.database.model.parts import PART
-from app_framework.database.model.schema import Column, Reference, TableSchema
+from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.builder.bridges import join_bridge, list_referenced, name_bridge, read_bridged_level
 from app_framework.olap.builder.markers import build_max_default

@@ -11,8 +11,8 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.stand_ins import StandInError
-from app_framework.database.errors import EngineError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_is_period

@@ -7,7 +7,7 @@ from __future__ import annotations
 from math import gcd
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.olap.model.calendar import CALENDAR, SECOND_US, TimeGrain
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, TypeVar
 
-from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework._internal.tabular.errors import EngineError
+from app_framework.database.errors import ResultTooLargeError
 
 if TYPE_CHECKING:
     from app_framework.olap.aggregates.aggregate import Aggregate

@@ -13,9 +13,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.result_size import find_response_limit
 from app_framework.database.engine.stand_ins import StandInError
-from app_framework.database.errors import EngineError, ResultTooLargeError
+from app_framework.database.errors import ResultTooLargeError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.errors import (
     INVALID_QUERY,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.olap.errors import (
     INVALID_QUERY,
     MeasureOverflowError,

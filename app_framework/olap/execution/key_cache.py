@@ -30,9 +30,9 @@ from app_framework.olap.planner.plan import QueryPlan
 from app_framework.olap.planner.rewrites import AppliedRewrite
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.columns import Column
     from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.schema import Column
     from app_framework.database.versions.history import DataView
 
 _log = logging.getLogger("app_framework.olap.rewrites")

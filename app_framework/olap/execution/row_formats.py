@@ -13,8 +13,9 @@ from decimal import Decimal
 from itertools import islice
 from typing import IO, Literal, Protocol, TypeGuard, get_args
 
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.json_text import has_more_values
-from app_framework.database.errors import InvalidRowsError, RowProblem
+from app_framework.database.errors import InvalidRowsError
 from app_framework.database.files.formats import FORMATS, FileFormat
 from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert

@@ -6,9 +6,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.database.database import Database, core_of
-from app_framework.database.errors import EngineError, ExpressionError, ModelProblem, QueryTimeoutError
+from app_framework.database.errors import ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import AmbiguousNameError, Expression, Resolve, UnknownColumnNameError
 from app_framework.database.model.datatype import DataType
 from app_framework.database.model.file_doubt import ColumnUse

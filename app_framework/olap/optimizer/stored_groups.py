@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import DatabaseError
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database.model.quoting import quote
 from app_framework.olap.optimizer.optimizer import Optimizer, ScanRewriter
 

@@ -6,8 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database import TableSchema
-from app_framework.database.errors import InvalidRowsError, RowProblem
+from app_framework.database.errors import InvalidRowsError
 from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.schema import is_logged
 from app_framework.database.model.values import ValueRefusedError, value_reader

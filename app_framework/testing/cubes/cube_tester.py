@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.engine_reuse import reusing_engines
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.database import Database
-from app_framework.database.errors import EngineError
 from app_framework.database.limits import DatabaseLimits
 from app_framework.database.model.changes import Change, Commit, Insert
 from app_framework.database.model.quoting import quote

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import duckdb
 
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.expressions.functions import FUNCTIONS, OPERATORS, TEMPLATES
 from app_framework.errors import UserError
 from app_framework.olap.builder.query_measures import GROWING, JOINING

@@ -10,8 +10,8 @@ from typing import Any
 import duckdb
 import pytest
 
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database import Database, DatabaseLockedError, Insert, ModelError, ModelProblem, Source, Table
-from app_framework.database.errors import DatabaseError
 
 
 def write(path: Path, text: str) -> Path:

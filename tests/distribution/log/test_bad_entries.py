@@ -7,9 +7,10 @@ import shutil
 import duckdb
 import pytest
 
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database import Database, Delete, Insert
 from app_framework.database.commits.replay import Replay
-from app_framework.database.errors import DiskFullError, EngineError, MemoryLimitError, NoSuchBranchError
+from app_framework.database.errors import DiskFullError, MemoryLimitError, NoSuchBranchError
 from app_framework.distribution.log.records import Draft, Step, create_id
 from app_framework.distribution.log.requests import LogRequest
 from app_framework.distribution.log.row_log import Addition

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.client.cube_writes import BranchChange
 from app_framework.database import Condition, Database, Delete, Insert, Table
 from app_framework.database.commits.commit_log import Sender
@@ -16,7 +17,6 @@ from app_framework.database.errors import (
     InvalidRowsError,
     MemoryLimitError,
     NoSuchBranchError,
-    RowProblem,
     TooManyCommitsError,
 )
 from app_framework.database.model.schema import with_whole_copy

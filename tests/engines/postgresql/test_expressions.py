@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from app_framework.database.errors import EngineError
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.engines.connection import open_engine
 from app_framework.engines.engine import EngineSettings
 from app_framework.engines.errors import UntranslatableError

@@ -12,10 +12,11 @@ import duckdb
 import pytest
 
 from app_framework._internal.engine_reuse import reusing_engines
+from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.engine.duckdb import Cursor
-from app_framework.database.errors import DatabaseError, ModelError
+from app_framework.database.errors import ModelError
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
 pytestmark = pytest.mark.slow
