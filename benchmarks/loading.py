@@ -14,8 +14,8 @@ import duckdb
 
 from app_framework.boot import Environment
 from app_framework.database import Database, Source, Table
-from app_framework.database.files.formats import LAKES
 from app_framework.database.properties import DatabaseProperties
+from app_framework.files.formats import LAKES
 from benchmarks.comparison import Case, Target
 from benchmarks.cube import load
 from benchmarks.processes import ROOT

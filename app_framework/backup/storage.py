@@ -24,8 +24,8 @@ from typing_extensions import override
 from app_framework._internal.system.durability import sync
 from app_framework.backup.errors import BackupAddressError
 from app_framework.backup.labels import ID, LABEL
-from app_framework.database.files.remote import open_bucket
 from app_framework.errors import plain_words
+from app_framework.files.remote import open_bucket
 
 MANIFEST = "manifest.json"
 CONTENT_FILES = {

@@ -134,7 +134,7 @@ def _value(name: str, text: str) -> object:
 
 def _read_columns(files: str, column: str | None, text: str) -> FileChoice:
     """Return the choice in ``columns.zip=text`` or ``columns={zip: {renamed-from: plz, trim: true}}``."""
-    from app_framework.database.model.datatype import DataType, UnknownTypeError
+    from app_framework._internal.tabular.datatype import DataType, UnknownTypeError
     from app_framework.inference.files.file_choices import FileChoice
 
     if column is None:

@@ -18,7 +18,7 @@ from app_framework._internal.files.disk import find_state_folder, replace_file
 from app_framework._internal.system.files import rename_over
 from app_framework.boot import bean, configuration
 from app_framework.database import Database
-from app_framework.database.files.source_file import is_remote
+from app_framework.files.source_file import is_remote
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.files.data_files import OpenedTables, open_tables, table_name
 from app_framework.inference.files.file_choices import FileChoice

@@ -12,6 +12,7 @@ from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
     from app_framework._internal.tabular.columns import Column as Column
+    from app_framework._internal.tabular.datatype import DataType as DataType
     from app_framework._internal.tabular.errors import DatabaseError as DatabaseError, EngineError as EngineError
     from app_framework._internal.tabular.row_problems import RowProblem as RowProblem
     from app_framework.database.commits.commit_listener import (
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
         Delete as Delete,
         Insert as Insert,
     )
-    from app_framework.database.model.datatype import DataType as DataType
     from app_framework.database.model.schema import Reference as Reference, Table as Table, TableSchema as TableSchema
     from app_framework.database.model.source import Source as Source
     from app_framework.database.versions.receipt import Receipt as Receipt
@@ -85,7 +85,7 @@ lazy_exports(
         "app_framework.database.expressions.parser": ["Expression", "ExpressionParser"],
         "app_framework.database.limits": ["DatabaseLimits"],
         "app_framework.database.model.changes": ["BadRow", "Commit", "Condition", "Delete", "Insert"],
-        "app_framework.database.model.datatype": ["DataType"],
+        "app_framework._internal.tabular.datatype": ["DataType"],
         "app_framework.database.model.schema": ["Reference", "Table", "TableSchema"],
         "app_framework.database.model.source": ["Source"],
         "app_framework.database.versions.receipt": ["Receipt"],

@@ -18,11 +18,11 @@ from zlib import crc32
 from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.changes import Condition, Delete
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.retention_period import TIME_FAMILIES, count_retained_values, parse_retention_period
 from app_framework.database.model.schema import Reference
 from app_framework.database.versions.receipt import RETAINED_FROM, RETENTION, Receipt

@@ -6,8 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import core_of
-from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING
 from typing_extensions import override
 
 from app_framework._internal.concurrency.background import loop_time_s
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import Database, core_of
 from app_framework.database.model.changes import Condition, Delete
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema, is_logged
 from app_framework.database.retention import INTERVAL_S, RETRY_S, BaseRetention, write_boundary
 from app_framework.database.versions.branches import MASTER

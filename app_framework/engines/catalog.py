@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from sqlglot import exp
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.errors import ChangedColumnError

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.stand_ins import StandIns
-from app_framework.database.model.quoting import quote
 from app_framework.olap.model.dimension import Level, table_of
 
 if TYPE_CHECKING:

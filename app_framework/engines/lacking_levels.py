@@ -14,7 +14,7 @@ import sqlglot
 from sqlglot import exp
 from sqlglot.tokenizer_core import TokenType
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.engines.conversions import check_constant
 from app_framework.engines.errors import UntranslatableError
 from app_framework.engines.translation import EngineTable, Translator

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.result_size import find_transfer_limit
-from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

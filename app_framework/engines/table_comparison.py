@@ -9,9 +9,9 @@ from contextlib import closing
 from dataclasses import dataclass, field
 
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.database.engine.duckdb import MEMORY, Cursor, Engine
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.database.model.quoting import literal, quote
 from app_framework.engines.comparison import TIMEOUT_S, Compared
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine

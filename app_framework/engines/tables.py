@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.model.datatype import DataType
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.table_queries import TableQueries
 from app_framework.engines.catalog import Catalog
 from app_framework.engines.conversions import ENCODED

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.files.formats import format_of
 from app_framework.database.loading.setting_checks import check_settings
 from app_framework.database.model.source import shown
 from app_framework.errors import near_matches
+from app_framework.files.formats import format_of
 from app_framework.messaging.errors import InvalidSubjectError
 from app_framework.messaging.messengers import Messengers, UnknownMessengerError
 from app_framework.messaging.subject import check_pattern, check_queue, matches

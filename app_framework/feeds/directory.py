@@ -18,9 +18,6 @@ from typing import IO, TYPE_CHECKING, Literal, cast
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
-from app_framework.database.files.compression import compression_of
-from app_framework.database.files.formats import FileFormat, format_of
-from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.changes import Commit, Insert, OnError
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.receipt import Receipt
@@ -30,6 +27,9 @@ from app_framework.feeds.batch import UNREADABLE_NUMBER
 from app_framework.feeds.feed import FeedState
 from app_framework.feeds.folder import Folder, ScannedFile
 from app_framework.feeds.former_names import FeedLocation, adopt_receipts
+from app_framework.files.compression import compression_of
+from app_framework.files.formats import FileFormat, format_of
+from app_framework.files.settings import RECOGNISED, FileSettings
 from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, is_row_format, read_rows
 
 if TYPE_CHECKING:

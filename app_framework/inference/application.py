@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from app_framework.database.database import Database
-from app_framework.database.files.formats import FORMATS, format_of_files
 from app_framework.database.model.schema import Table
+from app_framework.files.formats import FORMATS, format_of_files
 from app_framework.inference.column_fields import add_columns
 from app_framework.inference.declarations import Declarations, find_percentages, read_file_declarations
 from app_framework.inference.files.file_level import add_file_level, find_file_column, hide_file_column

@@ -12,9 +12,9 @@ from app_framework._internal.text.progress import progress
 from app_framework.boot import ApplicationContext, Availability, Environment, bean, configuration
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.database import Database
-from app_framework.database.files.formats import LAKES
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import ColumnProperties, DatabaseProperties
+from app_framework.files.formats import LAKES
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
 from app_framework.inference.column_words import BALANCES, has_word, split_name
 from app_framework.inference.declarations import Declarations

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Literal
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.inference import column_words as w
 from app_framework.inference.balances import Balance
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile

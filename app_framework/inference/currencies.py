@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.inference import column_words as w
 from app_framework.inference.column_words import has_word
 from app_framework.inference.profile import ColumnProfile, Reader

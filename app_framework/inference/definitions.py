@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
 from app_framework.inference.model import InferredCube
 from app_framework.olap.builder.row_formulas import split_formulas

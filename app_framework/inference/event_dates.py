@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
-from app_framework.database.model.quoting import names, quote
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.model.schema import Reference
 from app_framework.inference.column_words import PERIODS, singular, split_name
 from app_framework.inference.model import ReferredTable, TableRoles

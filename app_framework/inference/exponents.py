@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from app_framework._internal.tabular.columns import Column
-from app_framework.database.files.formats import FORMATS, format_of_files
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.database.model.schema import Table
-from app_framework.database.parsing.notation import kind_of, matches, missing_words
+from app_framework.files.formats import FORMATS, format_of_files
+from app_framework.files.parsing.notation import kind_of, matches, missing_words
 from app_framework.inference.column_words import CODES, has_word, split_name
 from app_framework.inference.profile import Reader
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile, sample
 from app_framework.inference.roles import ColumnRole, Use
 

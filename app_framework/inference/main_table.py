@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from graphlib import TopologicalSorter
 
-from app_framework.database.model.quoting import names, quote
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.inference.column_words import PRICES, has_word
 from app_framework.inference.event_dates import has_names, is_named_as_own, list_dates
 from app_framework.inference.model import TableRoles

@@ -8,9 +8,9 @@ from datetime import date, timedelta
 from math import floor, log10
 from typing import Any
 
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.expressions.parser import column_text
-from app_framework.database.model.quoting import literal, quote
 from app_framework.inference.column_words import AMOUNTS, caption, cut_heading, has_word, is_share, name_row, singular
 from app_framework.inference.currencies import JoinedColumns, find_mixed_currencies
 from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choose_heading

@@ -10,9 +10,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Literal, Protocol
 
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import literal, quote
-from app_framework.database.model.rows import Row
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import literal, quote
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.model.schema import TableSchema
 from app_framework.inference.column_words import CODES, PERIODS, TOTALS, has_word, split_name
 

@@ -12,7 +12,7 @@ from enum import IntEnum
 from itertools import combinations, product
 from math import floor, prod
 
-from app_framework.database.model.quoting import names, quote
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.model.schema import Reference
 from app_framework.inference.column_words import CODES, ROW_NUMBERS, caption, singular, split_name
 from app_framework.inference.model import ReferredTable, TableRoles

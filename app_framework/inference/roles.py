@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum
 from types import MappingProxyType
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.inference import column_words as w
 from app_framework.inference.balances import find_balances
 from app_framework.inference.closings import Closing, find_running_closing, find_stock_closing

@@ -6,9 +6,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from app_framework.database.model.quoting import quote
-from app_framework.database.parsing.total_labels import label_of
-from app_framework.database.parsing.total_rows import CsvRecord, TotalFinder
+from app_framework._internal.tabular.quoting import quote
+from app_framework.files.parsing.total_labels import label_of
+from app_framework.files.parsing.total_rows import CsvRecord, TotalFinder
 from app_framework.inference.profile import Reader, TableProfile
 
 END_ROWS = 200

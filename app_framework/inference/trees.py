@@ -7,7 +7,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.inference.column_words import caption, has_word
 from app_framework.inference.model import InferredCube, ReferredTable
 from app_framework.inference.profile import ColumnProfile, Reader

@@ -15,7 +15,7 @@ from dataclasses import replace
 from typing import Any
 
 from app_framework._internal.result_warnings import ResultWarning, is_incomplete
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.errors import NEAR_KNOWN_MAX, near_matches
 from app_framework.mcp.cube_search import fold_text
 from app_framework.olap import CellSet, CubeQuery, Manager, QueryError

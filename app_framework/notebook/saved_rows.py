@@ -11,10 +11,10 @@ from typing import Any
 import pyarrow.parquet
 from typing_extensions import override
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Database
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.amounts import list_amounts, write_doubles
-from app_framework.database.model.quoting import quote
 from app_framework.database.versions.history import DataView
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.opened.opened_files import OpenedFiles

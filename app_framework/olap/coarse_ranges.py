@@ -13,9 +13,9 @@ from datetime import date, datetime, time, timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
+from app_framework._internal.tabular.nanoseconds import FineTimestamp
 from app_framework._internal.text.relative_period import span_of
 from app_framework.database.engine.zone_rules import load_zone
-from app_framework.database.model.nanoseconds import FineTimestamp
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.date_levels import PART_VALUES, DateLevels, DayLevels
 from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Filtered, Shift
@@ -27,7 +27,7 @@ from app_framework.olap.query import AtPath, Between, CubeQuery, In, NotIn, memb
 from app_framework.olap.whole_days import DayStart
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
     from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Condition, Level
 

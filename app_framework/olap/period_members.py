@@ -17,7 +17,7 @@ from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.query import member_json
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
     from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Level
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.files.source_file import is_remote
+from app_framework.files.source_file import is_remote
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
 from app_framework.olap.model.dimension import MaxDefault

@@ -15,7 +15,7 @@ from app_framework.database.engine.zone_rules import load_zone
 from app_framework.olap.query import Between, FilterShapeError, In, NotIn
 
 if TYPE_CHECKING:
-    from app_framework.database.model.datatype import DataType
+    from app_framework._internal.tabular.datatype import DataType
 
 RANGES_MAX = 250
 """The largest number of separate ranges that the days of one filter become. Each row is tested against all."""
@@ -97,7 +97,7 @@ def spell_out_days(filter_: In | NotIn | Between, kind: DataType) -> Alternative
 def spell_out_range(bounds: Between, kind: DataType) -> Between:
     """Return a range that includes or excludes the whole days at its ends.
 
-    >>> from app_framework.database.model.datatype import DataType
+    >>> from app_framework._internal.tabular.datatype import DataType
     >>> spell_out_range(Between("2025-03-01", "2025-03-31"), DataType.parse("timestamp")).to_json()
     {'from': '2025-03-01', 'below': '2025-04-01'}
     """

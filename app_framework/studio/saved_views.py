@@ -12,7 +12,7 @@ from starlette.exceptions import HTTPException
 
 from app_framework._internal.system.files import rename_over
 from app_framework.boot.config.yaml_source import read_yaml
-from app_framework.database.files.errors import join_names
+from app_framework.files.errors import join_names
 from app_framework.inference.saved_application import FILE, VIEWS_FILE
 from app_framework.security.access_rules import VIEWS_DATABASE
 from app_framework.studio.views_file import DASHBOARDS, NAME_CHARS_MAX, SavedView, ViewsFile, encode_views

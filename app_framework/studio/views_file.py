@@ -16,7 +16,7 @@ from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_valid
 from starlette.exceptions import HTTPException
 
 from app_framework._internal.files.disk import replace_file
-from app_framework.database.files.errors import join_names
+from app_framework.files.errors import join_names
 from app_framework.web.content.request_body import RequestBody
 
 DASHBOARDS = "*"

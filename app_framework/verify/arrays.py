@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.functions import TEMPLATES, Templates
-from app_framework.database.model.quoting import quote
 from app_framework.olap.model.aggregation import ARRAY_KINDS
 from app_framework.olap.model.definition import MeasureDefinition
 

@@ -27,7 +27,7 @@ from app_framework.verify.naive_model import TIMES, NaiveLevel, NaiveModel
 from app_framework.verify.names import ROWS, is_mentioned, named, with_replaced
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
     from app_framework.verify.periods import NaivePeriod
 
 DAY, START = "calendar_day", "calendar_start"

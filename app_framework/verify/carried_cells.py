@@ -13,7 +13,7 @@ from app_framework.verify.cell import Cell
 from app_framework.verify.statement import NaiveStatement, QueryDocument
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
     from app_framework.verify.naive_model import NaiveLevel
     from app_framework.verify.raw_rows import RawRows
 

@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from app_framework._internal.tabular.columns import Column
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.expressions.parser import UnresolvedNameError
-from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Reference
 from app_framework.verify.names import named
 

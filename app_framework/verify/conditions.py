@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.quoting import literal
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.naive_model import TIMES, NaiveLevel
 from app_framework.verify.trees.tree_model import NaiveTreeModel

@@ -8,8 +8,8 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.amounts import write_tables
-from app_framework.database.model.quoting import quote
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.execution.drillthrough import Drillthrough
@@ -17,8 +17,8 @@ from app_framework.olap.query import CubeQuery
 from app_framework.verify.columns import NaiveColumns
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.rows import ArrowBatch, ArrowStream
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.rows import ArrowBatch, ArrowStream
     from app_framework.database.versions.history import DataView
     from app_framework.distribution import QueryCube
     from app_framework.olap.interfaces import Queryable

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from app_framework._internal.tabular.datatype import DOUBLE
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expressions.parser import ARRAY, ExpressionParser, Name
-from app_framework.database.model.datatype import DOUBLE
-from app_framework.database.model.quoting import literal, quote
 from app_framework.olap.model.definition import CubeDefinition, LevelDefinition, MeasureDefinition, OrderDefinition
 from app_framework.olap.model.dimension import ElementLevel, MaxDefault
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError

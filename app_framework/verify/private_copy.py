@@ -10,11 +10,11 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError
 from app_framework.database.limits import DatabaseLimits
 from app_framework.database.model.changes import Condition, Delete, Insert
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
@@ -25,8 +25,8 @@ from app_framework.olap.protected_tables import list_marker_tables
 from app_framework.verify.naive_model import TIMES
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.rows import ArrowStream
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.rows import ArrowStream
     from app_framework.database.versions.history import DataView
     from app_framework.olap.query import CubeQuery
     from app_framework.verify.laws.counterparts import Variant

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from zipfile import ZipFile
 
 from app_framework._internal.result_warnings import describe_warnings
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.quoting import literal
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.builder.query_measures import define_aliases
 from app_framework.olap.builder.row_formulas import split_formulas

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import DataType, UnknownTypeError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import UnresolvedNameError
-from app_framework.database.model.datatype import DataType, UnknownTypeError
-from app_framework.database.model.quoting import quote
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.model.definition import CubeDefinition, DimensionDefinition, MeasureDefinition

@@ -11,10 +11,10 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.expressions.parser import ExpressionParser
-from app_framework.database.model.quoting import literal, quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
@@ -32,7 +32,7 @@ from app_framework.verify.trees.sources import find_trees, read_nodes
 from app_framework.verify.trees.tree_model import NaiveTreeModel
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
+    from app_framework._internal.tabular.rows import ArrowBatch, ArrowStream, Row
     from app_framework.distribution import QueryCube
     from app_framework.olap.interfaces import Queryable
     from app_framework.olap.model.definition import CubeDefinition, PeriodTraits

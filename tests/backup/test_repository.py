@@ -17,7 +17,7 @@ from app_framework.backup import Backup, BackupRepository, open_storage, storage
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
 from app_framework.backup.source import BackupContent
 from app_framework.backup.storage import UNFINISHED_RETAINED_S
-from app_framework.database.files import remote
+from app_framework.files import remote
 from tests.acceptance.trouble import free_port
 from tests.backup.memory_bucket import MemoryBucket, StoredObject, memory_bucket as memory_bucket
 

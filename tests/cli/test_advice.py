@@ -17,8 +17,8 @@ import yaml
 
 from app_framework.cli.foreground import run_in_foreground
 from app_framework.database import Database, ModelError
-from app_framework.database.files.formats import FORMATS, format_of
 from app_framework.database.properties import DatabaseProperties
+from app_framework.files.formats import FORMATS, format_of
 from tests.cli.commands.opened_files import opened as opened
 from tests.cli.conftest import Af
 from tests.examples import sample

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.database.model.quoting import quote
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing import CubeResult, DataNode, DistributionTestHelper, QueryNode
 

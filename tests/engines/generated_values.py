@@ -10,9 +10,9 @@ from random import Random
 import duckdb
 import pyarrow as pa
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database import Database
 from app_framework.database.expressions.parser import Name
-from app_framework.database.model.datatype import DataType
 from app_framework.engines.engine import CellEngine
 from app_framework.engines.translation import EngineQuery
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.engines.errors import UntranslatableError
 from app_framework.engines.spark import Spark
 from app_framework.engines.translation import EngineTable

@@ -16,9 +16,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from app_framework._internal.tabular.datatype import _KNOWN, DataType
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.errors import InvalidRowsError
-from app_framework.database.model.datatype import _KNOWN, DataType
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, delete_where
 from app_framework.olap.planner.cells import LIST_LONG
 from app_framework.olap.restricted_cube import ReadableCube

@@ -15,12 +15,12 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.version_columns import HIDDEN
 from app_framework.database import Database, DatabaseLimits, Insert, Table
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import InvalidRowsError
 from app_framework.database.feeding.row_copy import RowCopy
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.version_columns import HIDDEN
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, ModelError, delete_where
 from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart

@@ -7,8 +7,8 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from random import Random
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Database, Insert
-from app_framework.database.model.quoting import quote
 
 WORDS = ("hot", "cold", "tea", "cup", "North", "EUR", "USD", "ann")
 CALENDAR = ["date_key", "day", "retail_year", "week"]

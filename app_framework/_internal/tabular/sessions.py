@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from app_framework._internal.tabular.columns import Column
-from app_framework.database.model.rows import ArrowStream, Row
+from app_framework._internal.tabular.rows import ArrowStream, Row
 
 
 class Session(Protocol):

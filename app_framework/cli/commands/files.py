@@ -38,12 +38,12 @@ def command(files: tuple[str, ...], settings: tuple[str, ...], rows: int) -> Non
 
 
 def _show(path: Path, choice: FileChoice, rows: int, *, scope: str) -> None:
-    from app_framework.database.files.errors import FileRefusedError
-    from app_framework.database.files.formats import FORMATS, format_of
-    from app_framework.database.files.settings import FileSettings
-    from app_framework.database.model.datatype import DataType
-    from app_framework.database.reading.description import describe_file
-    from app_framework.database.reading.load_progress import LoadProgress
+    from app_framework._internal.tabular.datatype import DataType
+    from app_framework.database.loading.file_description import describe_file
+    from app_framework.files.errors import FileRefusedError
+    from app_framework.files.formats import FORMATS, format_of
+    from app_framework.files.reading.load_progress import LoadProgress
+    from app_framework.files.settings import FileSettings
 
     written = format_of(path.name) or "csv"
     traits = FORMATS[written]

@@ -77,7 +77,7 @@ def command(
     """
     from app_framework.cli.opened_files import write_configuration
     from app_framework.cli.opened_state import OpenedState
-    from app_framework.database.files.errors import FileRefusedError
+    from app_framework.files.errors import FileRefusedError
 
     files, options = split_settings(words)
     if not files:

@@ -7,10 +7,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.values import Bound
 from app_framework.database.model.amounts import STORED_AMOUNT, is_amount, list_amounts, write_misfit, write_stored
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.values import Bound
 from app_framework.database.versions.savepoint import list_row_tables, replace_view
 
 if TYPE_CHECKING:

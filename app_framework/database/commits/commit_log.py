@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from app_framework.database.engine.query_pool import PendingResult
-    from app_framework.database.files.formats import FileFormat
     from app_framework.database.model.changes import Change, Commit
     from app_framework.database.versions.receipt import Receipt
     from app_framework.database.versions.reviews import Review
     from app_framework.database.versions.version import Branch
+    from app_framework.files.formats import FileFormat
 
 LOGGED_TABLE = (
     "it is replicated through a log. Write through a cube, with POST /database/tables/{table}/rows, or with"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.errors import InvalidRowsError
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.history import rows_since
 

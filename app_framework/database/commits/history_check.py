@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.version_columns import FROM, TO
 from app_framework.database.errors import ModelProblem
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Reference, Table, TableSchema
-from app_framework.database.model.version_columns import FROM, TO
 from app_framework.database.versions.branches import Overlay, list_branch_rows
 from app_framework.database.versions.history import present_rows, removed_rows, tables_with_history
 from app_framework.database.versions.version import Branch

@@ -8,10 +8,10 @@ import json
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.commits.row_checks import check_stored_rows
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.equality import have_order
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, TableSchema
 from app_framework.database.versions.file_format import PROVED_KEYS
 from app_framework.errors import near_matches

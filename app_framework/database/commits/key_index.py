@@ -19,12 +19,12 @@ from functools import partial
 from itertools import zip_longest
 from typing import TYPE_CHECKING, NamedTuple
 
+from app_framework._internal.tabular.quoting import ROW_NUMBER, names, quote
+from app_framework._internal.tabular.rows import Row, whole
+from app_framework._internal.tabular.version_columns import ID
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.database.engine.scratch import Scratch
-from app_framework.database.model.quoting import ROW_NUMBER, names, quote
-from app_framework.database.model.rows import Row, whole
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.version_columns import ID
 from app_framework.database.versions.history import Effect, match_rowids, present_rows
 
 if TYPE_CHECKING:

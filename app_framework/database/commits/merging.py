@@ -14,17 +14,17 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Generic, TypeVar, cast
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.rows import Row, whole
 from app_framework.database.commits.request import CheckedRows, find_key_places
 from app_framework.database.commits.staging import BATCH, ROW, find_unique_references, try_insert
 from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
 from app_framework.database.model.keys import KeyCondition, with_keys
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.rows import Row, whole
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.values import Bound
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.schema import Reference, TableSchema
-    from app_framework.database.model.values import Bound
 
 Other = TypeVar("Other")
 FEW_CHANGES = 8

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import ROW_NUMBER, names, quote
+from app_framework._internal.tabular.version_columns import FROM, ID, TO
 from app_framework.database.commits.key_index import KeyIndexes, KeyQuery, has_rowids
-from app_framework.database.model.quoting import ROW_NUMBER, names, quote
-from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.branches import NO_ROW, match_rows
 from app_framework.database.versions.history import present_rows, removed_rows, write_rowids
 

@@ -6,12 +6,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from app_framework._internal.tabular.row_problems import RejectedRow
+from app_framework._internal.tabular.values import Bound
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.request_keys import RequestKey
 from app_framework.database.commits.staging import RowReader
 from app_framework.database.model.changes import Change, Insert, OnError
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.values import Bound
 from app_framework.database.versions.receipt import Receipt
 
 FEW_ROWS = 256

@@ -12,8 +12,8 @@ from io import BytesIO
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, cast
 
+from app_framework._internal.tabular.rows import whole
 from app_framework.database.model.changes import Commit
-from app_framework.database.model.rows import whole
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import META
 from app_framework.errors import UserError

@@ -7,17 +7,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import ROW_NUMBER, literal, names, quote
 from app_framework._internal.tabular.row_problems import RowProblem
+from app_framework._internal.tabular.rows import whole
 from app_framework.database.errors import ModelProblem
-from app_framework.database.model.quoting import ROW_NUMBER, literal, names, quote
-from app_framework.database.model.rows import whole
 from app_framework.database.versions.branches import Overlay
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.values import Bound
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.row_check import RowCheck
     from app_framework.database.model.schema import TableSchema
-    from app_framework.database.model.values import Bound
     from app_framework.database.versions.version import Branch
 
 EXAMPLES_MAX = 5

@@ -8,19 +8,19 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from app_framework._internal.text.row_json import include_index
+from app_framework.database.commits.file_rows import FileRows
 from app_framework.database.commits.request import FEW_ROWS, CheckedRows, check_few_rows
 from app_framework.database.commits.row_checks import find_failed_values
 from app_framework.database.model.changes import Change, IncomingRow, Insert
 from app_framework.database.model.columns import is_arrow
-from app_framework.database.reading.file_rows import FileRows
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from app_framework._internal.tabular.datatype import DataType
+    from app_framework._internal.tabular.values import Bound
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.datatype import DataType
     from app_framework.database.model.schema import TableSchema
-    from app_framework.database.model.values import Bound
 
 Other = TypeVar("Other")
 _FRAME_LIBRARIES = ("pandas", "polars", "pyarrow")

@@ -11,21 +11,21 @@ from itertools import islice
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.tabular.errors import DatabaseError, EngineError
+from app_framework._internal.tabular.quoting import ROW_NUMBER, names, quote
 from app_framework._internal.tabular.row_problems import RejectedRow, RowProblem
+from app_framework._internal.tabular.rows import ArrowStream, whole
+from app_framework._internal.tabular.values import Bound, ValueRefusedError, column_reader, value_reader
 from app_framework._internal.text.row_json import include_index
+from app_framework.database.commits.file_rows import FileRows
 from app_framework.database.commits.row_checks import find_failed_rows
 from app_framework.database.errors import InvalidKeysError, InvalidRowsError, TooManyRejectedError
 from app_framework.database.model.amounts import list_amounts
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.columns import PROBLEMS_MAX, ColumnMatch, is_arrow
-from app_framework.database.model.quoting import ROW_NUMBER, names, quote
-from app_framework.database.model.rows import ArrowStream, whole
 from app_framework.database.model.schema import Reference, TableSchema
-from app_framework.database.model.values import Bound, ValueRefusedError, column_reader, value_reader
-from app_framework.database.parsing.csv_layout import known_names
-from app_framework.database.reading.file_rows import FileRows
 from app_framework.database.versions.branches import Overlay, Trunk
 from app_framework.errors import near_matches
+from app_framework.files.parsing.csv_layout import known_names
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

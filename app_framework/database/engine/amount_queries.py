@@ -7,9 +7,9 @@ from decimal import Decimal
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.model.amounts import write_tables
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import TableSchema
 
 if TYPE_CHECKING:

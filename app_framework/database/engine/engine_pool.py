@@ -26,9 +26,9 @@ from typing_extensions import override
 from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework._internal.system.machine import data_memory_bytes, data_threads
 from app_framework._internal.tabular.errors import DatabaseError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.engine.scratch import ATTACH_SCRATCH, CATALOG
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError
 

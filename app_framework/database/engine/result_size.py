@@ -17,7 +17,7 @@ from app_framework.database.errors import ResponseTooLargeError
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
 
 Piece = TypeVar("Piece", bytes, str)
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

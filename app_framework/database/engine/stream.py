@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.concurrency.daemon_threads import DaemonTimer
 from app_framework._internal.tabular.errors import DatabaseError, EngineError
+from app_framework._internal.tabular.quoting import literal
+from app_framework._internal.tabular.rows import ArrowBatch, ArrowStream, Row
 from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.engine.result_size import FETCHED_AT_ONCE, ROWS_AT_ONCE, join_batches, join_rows
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.database.model.quoting import literal
-from app_framework.database.model.rows import ArrowBatch, ArrowStream, Row
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:

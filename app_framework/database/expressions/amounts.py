@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Any
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.expressions.choices import TreePosition
-from app_framework.database.model.datatype import DataType
 
 NUMBER_KEY = "number"
 """The key of a node that is a column of exact numbers, with the result of `describe_number`. The engine ignores it."""

@@ -15,6 +15,8 @@ from functools import cached_property, partial
 from typing import cast
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.tabular.datatype import DataType, UnknownTypeError, exact_types
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.bounds.tokens import BoundExceededError
 from app_framework.database.bounds.values import check_values
 from app_framework.database.errors import ExpressionError
@@ -36,8 +38,6 @@ from app_framework.database.expressions.functions import (
     Templates,
     write_extremes,
 )
-from app_framework.database.model.datatype import DataType, UnknownTypeError, exact_types
-from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 
 Node = dict[str, object]

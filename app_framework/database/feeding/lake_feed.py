@@ -8,16 +8,16 @@ from collections.abc import Mapping, Set
 from contextlib import closing
 from typing import Any
 
+from app_framework._internal.tabular.quoting import names
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import TableFeed
-from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot, library_errors, name_feed, open_snapshot
 from app_framework.database.loading.source_rows import push_down_condition, write_condition
 from app_framework.database.model.changes import Change, Commit, Condition, Delete, Insert
-from app_framework.database.model.quoting import names
 from app_framework.database.model.source import Source
-from app_framework.database.reading.parquet_query import convert_columns
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.reading.parquet_query import convert_columns
 
 _logger = logging.getLogger("app_framework.database.table_feed")
 

@@ -16,11 +16,11 @@ import numpy.typing as npt
 import pyarrow as pa
 from typing_extensions import override
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.feeding.row_copy import MEMORY_BYTES, READ, RowCopy
 from app_framework.database.model.changes import Change
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import TableSchema
 
 if TYPE_CHECKING:

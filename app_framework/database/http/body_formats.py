@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from email.message import Message
 from types import MappingProxyType
 
-from app_framework.database.files.formats import FORMATS, FileFormat
+from app_framework.files.formats import FORMATS, FileFormat
 from app_framework.web.errors import UnsupportedMediaTypeError
 
 _BODY_FORMATS: Mapping[str, FileFormat] = MappingProxyType(

@@ -14,12 +14,12 @@ from deltalake import DeltaTable
 from deltalake.exceptions import TableNotFoundError
 from typing_extensions import override
 
-from app_framework.database.files.errors import FileRefusedError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.lakes.folder import Folder
 from app_framework.database.lakes.predicates import Junction, Predicate
 from app_framework.database.lakes.snapshot import LakeSnapshot
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.source import Source, unescape
+from app_framework.files.errors import FileRefusedError
 
 _PLAIN_FEATURES = {
     "columnMapping", "deletionVectors", "timestampNtz", "v2Checkpoint", "vacuumProtocolCheck", "variantType",

@@ -8,10 +8,10 @@ from pathlib import Path, PurePath, PurePosixPath
 from typing import TYPE_CHECKING
 
 from app_framework._internal.system.files import read_url_path
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import LakeFormat
-from app_framework.database.files.source_file import is_remote, shown_address
 from app_framework.database.model.source import shown
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.formats import LakeFormat
+from app_framework.files.source_file import is_remote, shown_address
 
 if TYPE_CHECKING:
     from pyarrow.fs import S3FileSystem
@@ -40,7 +40,7 @@ class Folder:
             return cls(read_url_path(place.removeprefix("file://")).resolve())
         if not place.startswith("s3://"):
             raise FileRefusedError("a lake table is on disk or in S3", file=shown_address(place))
-        from app_framework.database.files.remote import connect_to_bucket  # imports an HTTP client
+        from app_framework.files.remote import connect_to_bucket  # imports an HTTP client
 
         return cls(PurePosixPath(shown_address(place).removeprefix("s3://")), connect_to_bucket(place))
 

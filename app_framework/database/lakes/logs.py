@@ -6,9 +6,9 @@ import gzip
 import json
 from typing import Any
 
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import LakeFormat
 from app_framework.database.lakes.folder import DELTA_COMMIT, DELTA_LOG, ICEBERG_LOG, ICEBERG_METADATA, Folder
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.formats import LakeFormat
 
 VERSION_HINT = "version-hint.text"
 _NAME_THE_METADATA = "Name the table with its `catalog`, or the file of metadata that is current"

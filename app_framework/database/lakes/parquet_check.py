@@ -8,14 +8,14 @@ from functools import cache
 from pathlib import Path, PurePath, PurePosixPath
 from urllib.parse import urlsplit
 
-from app_framework.database.files.errors import FileRefusedError, setting
-from app_framework.database.files.formats import LakeFormat
-from app_framework.database.files.source_file import SourceFile
 from app_framework.database.lakes.folder import DELTA_LOG, ICEBERG_LOG, Folder
 from app_framework.database.lakes.logs import has_only_appends
 from app_framework.database.lakes.snapshot import library_errors, open_snapshot
-from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.source import Source
+from app_framework.files.errors import FileRefusedError, setting
+from app_framework.files.formats import LakeFormat
+from app_framework.files.load_warning import LoadWarning
+from app_framework.files.source_file import SourceFile
 
 
 def check_parquet_files(

@@ -13,8 +13,8 @@ from datetime import date
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.datatype import DataType
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.datatype import DataType
 
 _OPERATORS = {
     "COMPARE_EQUAL": "IN", "COMPARE_NOTEQUAL": "NOT IN", "COMPARE_LESSTHAN": "<", "COMPARE_GREATERTHAN": ">",

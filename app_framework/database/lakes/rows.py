@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from app_framework._internal.tabular.errors import DatabaseError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import InvalidRowsError
-from app_framework.database.files.errors import FileRefusedError
 from app_framework.database.lakes.snapshot import LakeSnapshot, library_errors
-from app_framework.database.model.quoting import quote
+from app_framework.files.errors import FileRefusedError
 
 if TYPE_CHECKING:
     import pyarrow as pa

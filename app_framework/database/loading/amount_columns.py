@@ -9,9 +9,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.columns import Column
+from app_framework._internal.tabular.datatype import DOUBLE, DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.amounts import AMOUNT, STORED_AMOUNT, TOTAL, write_misfit, write_stored
-from app_framework.database.model.datatype import DOUBLE, DataType
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 
 if TYPE_CHECKING:

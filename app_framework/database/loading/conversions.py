@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from app_framework._internal.tabular.columns import write_conversion
-from app_framework.database.model.datatype import VARCHAR, DataType
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import VARCHAR, DataType
+from app_framework._internal.tabular.quoting import quote
 
 _EXACT_BITS = {"FLOAT": 24, "DOUBLE": 53}
 """The number of bits up to which a floating-point type has every integer."""

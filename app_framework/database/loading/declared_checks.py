@@ -9,9 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ExpressionError, ModelProblem
 from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.row_check import RowCheck
 from app_framework.database.model.schema import Table, TableSchema
 from app_framework.errors import near_matches

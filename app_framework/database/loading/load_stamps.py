@@ -10,13 +10,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING
 
-from app_framework.database.files.source_file import SourceFile, is_remote, shown_address
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.loading.stored_parts import hash_document
-from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source, fingerprint
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.version import META
+from app_framework.files.source_file import SourceFile, is_remote, shown_address
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -13,9 +13,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.loading.conversions import write_cast, write_loss
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.history import rows_at, tables_with_history
 from app_framework.database.versions.receipt import Receipt, Receipts

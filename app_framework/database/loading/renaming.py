@@ -9,19 +9,19 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ModelProblem
 from app_framework.database.loading.loaded_content import LoadedContents
 from app_framework.database.loading.start_plan import StartPlan
 from app_framework.database.loading.written_values import WrittenValues
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.renamed_columns import (
-    list_renames,
-)
 from app_framework.database.model.schema import Table, is_logged
 from app_framework.database.versions.former_names import FormerNames, read_former_names, write_former_names
 from app_framework.database.versions.history import has_hidden_columns, tables_of
 from app_framework.database.versions.receipt import Receipts
 from app_framework.database.versions.savepoint import Savepoint, has_values, list_row_tables, replace_view
+from app_framework.files.renamed_columns import (
+    list_renames,
+)
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

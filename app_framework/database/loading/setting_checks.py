@@ -7,14 +7,14 @@ from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.errors import ModelProblem
-from app_framework.database.files.formats import FORMATS, LAKES, FileFormat, format_of_files
-from app_framework.database.files.settings import FileSettings
-from app_framework.database.files.source_file import is_remote, shown_address
 from app_framework.database.lakes.folder import Folder
-from app_framework.database.model.datatype import DataType
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown, unescape
+from app_framework.files.formats import FORMATS, LAKES, FileFormat, format_of_files
+from app_framework.files.settings import FileSettings
+from app_framework.files.source_file import is_remote, shown_address
 
 _logger = logging.getLogger("app_framework.database.setting_checks")
 

@@ -14,18 +14,18 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.files.errors import join_names
-from app_framework.database.files.source_file import SourceFile
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.loading.source_comparison import select_as_declared
 from app_framework.database.loading.source_rows import list_condition_columns
 from app_framework.database.loading.written_values import write_option
-from app_framework.database.model.file_doubt import DoubtChoice, FileDoubt
-from app_framework.database.model.load_warning import LoadWarning
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.renamed_columns import list_renames
 from app_framework.database.model.schema import Table
-from app_framework.database.reading.labelled_sums import SEARCHED_BYTES_MAX, doubt_labelled_sum
 from app_framework.database.versions.receipt import Receipt, Receipts
+from app_framework.files.errors import join_names
+from app_framework.files.file_doubt import DoubtChoice, FileDoubt
+from app_framework.files.load_warning import LoadWarning
+from app_framework.files.reading.labelled_sums import SEARCHED_BYTES_MAX, doubt_labelled_sum
+from app_framework.files.renamed_columns import list_renames
+from app_framework.files.source_file import SourceFile
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

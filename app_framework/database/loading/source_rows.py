@@ -12,32 +12,32 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import VARCHAR, DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expressions.parser import Expression, ExpressionParser, Name, UnresolvedNameError
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import format_of_files
-from app_framework.database.files.source_file import SourceFile
 from app_framework.database.lakes.predicates import derive_predicate
 from app_framework.database.lakes.rows import streaming
 from app_framework.database.lakes.snapshot import LakeSnapshot
-from app_framework.database.model.datatype import VARCHAR, DataType
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.renamed_columns import (
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import Source
+from app_framework.errors import near_matches
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.formats import format_of_files
+from app_framework.files.reading.column_naming import ColumnNaming
+from app_framework.files.reading.load_progress import NO_PROGRESS, LoadProgress
+from app_framework.files.reading.parquet_query import parquet_query
+from app_framework.files.renamed_columns import (
     RenamedColumns,
     find_new_names,
     list_previous_names,
     list_renames,
 )
-from app_framework.database.model.schema import Table
-from app_framework.database.model.source import Source
-from app_framework.database.reading.column_naming import ColumnNaming
-from app_framework.database.reading.load_progress import NO_PROGRESS, LoadProgress
-from app_framework.database.reading.parquet_query import parquet_query
-from app_framework.errors import near_matches
+from app_framework.files.source_file import SourceFile
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
-    from app_framework.database.reading.file_table import FileReader, FileTable
+    from app_framework.files.reading.file_table import FileReader, FileTable
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 

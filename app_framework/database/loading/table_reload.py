@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.version_columns import FROM, ID, TO
 from app_framework.database.loading.amount_columns import store_amounts
 from app_framework.database.loading.conversions import write_cast, write_loss
 from app_framework.database.loading.widening import explain_new_meaning
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table, TableSchema
-from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.history import (
     PREFIX,
     create_history,

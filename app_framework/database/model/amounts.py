@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from app_framework._internal.tabular.columns import misfit, write_conversion
-from app_framework.database.model.datatype import DOUBLE, DataType
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import DOUBLE, DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.schema import TableSchema
 
 STORED_AMOUNT = DataType.parse("decimal(17,4)")

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
-from app_framework.database.model.rows import ArrowStream
+from app_framework._internal.tabular.rows import ArrowStream
 
 if TYPE_CHECKING:
-    from app_framework.database.reading.file_rows import FileRows
+    from app_framework.database.commits.file_rows import FileRows
 
 OnError = Literal["refuse", "reject"]
 

@@ -7,9 +7,9 @@ from itertools import islice
 from typing import TypeGuard
 
 from app_framework._internal.tabular.columns import Column, fits, misfit, write_conversion
+from app_framework._internal.tabular.quoting import quote
 from app_framework._internal.tabular.row_problems import RowProblem
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.rows import ArrowStream
+from app_framework._internal.tabular.rows import ArrowStream
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import near_matches
 

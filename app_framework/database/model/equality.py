@@ -7,7 +7,7 @@ DuckDB compares an integer or a decimal with a double as doubles. Beyond 2^53, s
 
 from __future__ import annotations
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 
 _DIGITS_MAX = 38
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
-from app_framework.database.model.load_warning import LoadWarning
 from app_framework.database.model.schema import Table
+from app_framework.files.load_warning import LoadWarning
 
 
 class FileSelection(ABC):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from app_framework._internal.tabular.quoting import names
 from app_framework.database.model.changes import Condition
-from app_framework.database.model.quoting import names
 from app_framework.database.model.schema import TableSchema
 
 FEW_KEYS = 2_048

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.text.relative_period import RelativePeriod
 
 if TYPE_CHECKING:
-    from app_framework.database.model.datatype import DataType
+    from app_framework._internal.tabular.datatype import DataType
 
 TIME_FAMILIES = ("date", "timestamp", "zoned")
 VALUES_MAX = 10_000

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import literal
-from app_framework.database.model.rows import whole
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import literal
+from app_framework._internal.tabular.rows import whole
 from app_framework.database.versions.history import write_rowids
 from app_framework.database.versions.version import META
 

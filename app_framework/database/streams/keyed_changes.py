@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.tabular.errors import DatabaseError
+from app_framework._internal.tabular.quoting import ROW_NUMBER, literal, quote
 from app_framework._internal.tabular.row_problems import RejectedRow, RowProblem
+from app_framework._internal.tabular.values import Bound
 from app_framework.database.commits.row_checks import find_failed_rows
 from app_framework.database.commits.staging import BATCH, ROW
 from app_framework.database.model.parts import write_stable_text
-from app_framework.database.model.quoting import ROW_NUMBER, literal, quote
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.values import Bound
 from app_framework.database.streams.key_records import KeyRecord, KeyRecords, Kind, RecordCounts
 from app_framework.database.versions.history import present_rows, write_rowids
 

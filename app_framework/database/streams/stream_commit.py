@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework._internal.result_warnings import LeftOut
+from app_framework._internal.tabular.quoting import quote
 from app_framework._internal.tabular.row_problems import RejectedRow
 from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.feeding.misfits import extend_history
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Condition, Delete
-from app_framework.database.model.quoting import quote
 from app_framework.database.streams.key_records import KeyRecords, RecordCounts, prepare_key_records
 from app_framework.database.streams.keyed_changes import ChangeRules, Dismissal, KeyedChange, KeyedWriter
 from app_framework.database.streams.position import TablePosition

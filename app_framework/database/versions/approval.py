@@ -13,10 +13,10 @@ from collections.abc import Collection, Iterable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.version_columns import ID
 from app_framework.database.errors import BranchConflictError
 from app_framework.database.model.changes import Condition
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.version_columns import ID
 from app_framework.database.versions.branch_differences import Difference, compare_rows, has_any, pick_rows
 from app_framework.database.versions.branches import NO_ROW, match_rows, write_equality
 from app_framework.database.versions.history import number_rows, present_rows

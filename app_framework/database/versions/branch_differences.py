@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.version_columns import FROM, ID
 from app_framework.database.model.changes import Condition
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.version_columns import FROM, ID
 from app_framework.database.versions.branches import write_equality
 from app_framework.database.versions.history import number_rows, present_rows, removed_rows, rows_at, rows_lost
 

@@ -10,12 +10,12 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Literal
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.rows import Row
+from app_framework._internal.tabular.values import Bound
+from app_framework._internal.tabular.version_columns import FROM, ID, TO
 from app_framework.database.model.changes import Condition
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.values import Bound
-from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.hidden_keys import IDS_MAX, HiddenKeys
 from app_framework.database.versions.history import (
     DataView,

@@ -8,14 +8,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.version_columns import FROM, ID, TO
 from app_framework.database.database import core_of
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.version_columns import FROM, ID, TO
 from app_framework.database.versions.history import DataView, present_rows, rows_at, rows_lost
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.rows import Row
     from app_framework.database import Database
-    from app_framework.database.model.rows import Row
     from app_framework.database.versions.branches import BranchView, OwnRows
 
 COMPARED_ROWS_MAX = 50_000

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.database.versions.history import tables_of
 from app_framework.database.versions.version import META
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from app_framework.database.model.rows import Row, whole
+from app_framework._internal.tabular.rows import Row, whole
 from app_framework.database.versions.version import Branch
 
 IDS_MAX = 2_048

@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.version_columns import FROM
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.version_columns import FROM
 from app_framework.database.versions.history import present_rows, rows_at, tables_of, tables_with_history
 from app_framework.database.versions.receipt import WRITTEN_LOG, Receipt, Receipts
 from app_framework.database.versions.version import META

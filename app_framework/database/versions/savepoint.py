@@ -12,7 +12,7 @@ import json
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from app_framework.database.model.quoting import literal, names, quote
+from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import list_branch_rows, list_hidden_ids
 from app_framework.database.versions.file_format import PROVED_KEYS, SAVEPOINT

@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.version_columns import ID
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.version_columns import ID
 from app_framework.database.versions.branches import NO_ROW, select_present, write_equality
 
 if TYPE_CHECKING:

@@ -24,9 +24,9 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
-from app_framework.database.model.quoting import quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.distribution.protocol.contribution import JoinedTable

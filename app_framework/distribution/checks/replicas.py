@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import loop_time_s
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.distribution.checks.digest_reader import DigestReader
 from app_framework.distribution.checks.digests import FACTS, request_digest
 from app_framework.distribution.discovery.view import Differences, View

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.result_warnings import MISPLACED, REFUSED, ResultWarning
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.database.model.datatype import DataType
 from app_framework.distribution.checks.digests import FACTS, HASHES, SAMPLE, SAMPLE_ROWS, request_digest
 from app_framework.distribution.discovery.view import View, missing_of
 from app_framework.distribution.errors import PartTooLargeError

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.client.cube_writes import CubeCommit as CubeCommit
 from app_framework.database.errors import InvalidRowsError, ReadOnlyTableError, UnknownTableError
-from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import View, check_discovered
 from app_framework.distribution.discovery.write_record import MissedWrites

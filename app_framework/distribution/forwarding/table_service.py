@@ -14,12 +14,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.commits.staging import BATCH, ROW, try_insert
 from app_framework.database.database import core_of
 from app_framework.database.errors import InvalidRowsError, UnknownTableError
-from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.changes import Change, Delete, Insert
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
@@ -31,6 +30,7 @@ from app_framework.distribution.forwarding.table_write import (
     write_message,
 )
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
+from app_framework.files.settings import FileSettings
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
 from app_framework.olap.execution.deletion import delete_where
 from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError, is_row_format, read_rows

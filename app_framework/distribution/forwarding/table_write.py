@@ -10,9 +10,9 @@ from app_framework._internal.current_user import identify_user
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.row_json import include_index, write_values
 from app_framework.database.commits.request_keys import RequestKey, digest_write
-from app_framework.database.files.formats import FileFormat
 from app_framework.database.model.columns import is_arrow
 from app_framework.distribution.protocol.json_documents import fields_of, read_json, write_json
+from app_framework.files.formats import FileFormat
 from app_framework.olap.errors import QueryProblem
 from app_framework.olap.execution.arrow import write_ipc
 from app_framework.olap.partial.query import CHUNK_BYTES
@@ -20,7 +20,7 @@ from app_framework.security.changes import Author, DataChange
 from app_framework.security.principal import Principal
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import ArrowStream
+    from app_framework._internal.tabular.rows import ArrowStream
 
 WRITE = "write"
 """The endpoint of the nodes."""

@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeVar
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import core_of
 from app_framework.database.feeding.table_feed import POSITION
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import is_elsewhere, is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import has_hidden_columns, rows_since

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow as pa
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.commits.request import FEW_ROWS, CheckedRows, check_few_rows
 from app_framework.database.commits.staging import BATCH, ROW, explain_unreadable, try_insert
 from app_framework.database.model.changes import Condition, Delete, Insert
-from app_framework.database.model.datatype import DataType
 from app_framework.database.model.keys import FEW_KEYS, with_keys
-from app_framework.database.model.quoting import quote
 from app_framework.distribution.log.records import Columns, Payload
 from app_framework.errors import UserError
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.loading.conversions import is_widening
-from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 
 FORMAT = 2

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.commits.merging import ChangeMerger, MergedDelete
 from app_framework.database.commits.replay import Replay, stage_rows, store_rows
 from app_framework.database.commits.request import CheckedRows
@@ -19,7 +20,6 @@ from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.database import core_of
 from app_framework.database.errors import BranchConflictError, BranchExistsError, NoSuchBranchError
 from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
-from app_framework.database.model.quoting import quote
 from app_framework.database.versions.approval import check_conflicts, depends_on_age, find_changes
 from app_framework.database.versions.branch_differences import Difference, compare_rows, find_difference
 from app_framework.database.versions.branches import MASTER

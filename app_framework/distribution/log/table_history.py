@@ -13,11 +13,11 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.columns import Column
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Database, Table
 from app_framework.database.database import core_of
 from app_framework.database.loading.conversions import write_cast, write_loss
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 from app_framework.distribution.log.payloads import pack_rows
 from app_framework.distribution.log.records import BranchState, Columns, Entry, Head, Payload, Step
 from app_framework.distribution.log.table_rows import (

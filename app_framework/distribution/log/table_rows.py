@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, cast
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.versions.approval import select_records
 from app_framework.database.versions.branch_differences import Difference, find_difference
 from app_framework.database.versions.branches import MASTER

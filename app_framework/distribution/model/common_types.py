@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.distribution.model.published_model import (
     COMPUTED,
     PublishedHierarchy,

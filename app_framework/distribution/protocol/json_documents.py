@@ -13,7 +13,7 @@ from typing import Annotated, Any, TypeVar
 
 from pydantic import AfterValidator, Field, TypeAdapter, ValidationError
 
-from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework._internal.tabular.datatype import DataType, UnknownTypeError
 from app_framework.distribution.errors import InvalidContributionError
 
 T = TypeVar("T")

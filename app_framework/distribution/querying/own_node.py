@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import VersionGoneError
-from app_framework.database.model.quoting import names, quote
 from app_framework.database.model.schema import Table as TableDefinition
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.checks.digests import LOOKED_UP, NodeDigests, weigh

@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database.database import core_of
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.parts import PART
-from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.changed_rows import ChangedRows

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.querying.scatter_gather import all_of, requested_versions
 from app_framework.olap.long_queries import run_off_loop

@@ -15,10 +15,10 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from app_framework._internal.files.disk import replace_file
+from app_framework._internal.tabular.quoting import quote
 from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database, core_of
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import is_logged
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.documents.databases import DocumentDatabases

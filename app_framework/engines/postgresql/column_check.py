@@ -12,7 +12,7 @@ from typing import Any
 import psycopg
 from psycopg.postgres import types
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.engines.translation import EngineTable, split_table_name
 
 _TEXT = types["text"].oid

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from sqlglot import exp
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 
 MARK = "\0"
 """Surrounds the name of a bound value. No statement of PostgreSQL can have this character."""

@@ -13,8 +13,8 @@ from sqlglot import exp
 from typing_extensions import override
 
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.database.model.datatype import DataType
 from app_framework.engines.conversions import ENCODED
 from app_framework.engines.engine import CellEngine, EngineSettings, NativeValue, Reading
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError

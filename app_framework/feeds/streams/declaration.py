@@ -8,12 +8,11 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.commits.key_index import has_rowids
 from app_framework.database.commits.staging import find_unique_references
 from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
 from app_framework.database.loading.source_rows import write_condition
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.renamed_columns import list_renames
 from app_framework.database.model.retention_period import count_retained_values
 from app_framework.database.model.schema import Reference, TableSchema
 from app_framework.database.properties import TableProperties
@@ -21,6 +20,7 @@ from app_framework.database.streams.keyed_changes import ChangeRules
 from app_framework.database.streams.position import TablePosition
 from app_framework.database.versions.receipt import Receipts
 from app_framework.errors import near_matches
+from app_framework.files.renamed_columns import list_renames
 from app_framework.messaging.errors import InvalidSubjectError
 from app_framework.messaging.subject import check_pattern
 

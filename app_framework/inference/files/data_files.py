@@ -10,26 +10,26 @@ from itertools import chain
 from os.path import commonprefix
 from pathlib import Path, PurePath
 
-from app_framework.database.files.compression import SUFFIXES as COMPRESSED
-from app_framework.database.files.encoding import is_utf_8
-from app_framework.database.files.errors import FileRefusedError, join_names
-from app_framework.database.files.formats import (
+from app_framework.database.lakes.folder import Folder
+from app_framework.database.model.schema import Table
+from app_framework.database.model.source import MissingFileError, Source, shown
+from app_framework.files.compression import SUFFIXES as COMPRESSED
+from app_framework.files.encoding import is_utf_8
+from app_framework.files.errors import FileRefusedError, join_names
+from app_framework.files.formats import (
     FORMATS,
     SOURCES,
     FileFormat,
     LakeFormat,
     format_of,
 )
-from app_framework.database.files.settings import RECOGNISED, SHEET_SEPARATOR, FileSettings
-from app_framework.database.files.source_file import is_remote
-from app_framework.database.lakes.folder import Folder
-from app_framework.database.model.renamed_columns import (
+from app_framework.files.parsing.csv_layout import column_name
+from app_framework.files.renamed_columns import (
     collect_renames,
     list_renames,
 )
-from app_framework.database.model.schema import Table
-from app_framework.database.model.source import MissingFileError, Source, shown
-from app_framework.database.parsing.csv_layout import column_name
+from app_framework.files.settings import RECOGNISED, SHEET_SEPARATOR, FileSettings
+from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_choices import FileChoice, choice_for, settings_for
 from app_framework.inference.files.file_groups import (
     DataFile,

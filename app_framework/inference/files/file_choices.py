@@ -7,13 +7,13 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.database.files.settings import RECOGNISED, FileSettings
-from app_framework.database.model.renamed_columns import (
+from app_framework.files.formats import FORMATS, FileFormat
+from app_framework.files.renamed_columns import (
     RenamedColumns,
     collect_renames,
     list_renames,
 )
+from app_framework.files.settings import RECOGNISED, FileSettings
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,15 +11,15 @@ from pathlib import Path
 from statistics import median
 
 from app_framework._internal.tabular.errors import DatabaseError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ExpressionError
-from app_framework.database.files.errors import FileRefusedError, join_names
-from app_framework.database.files.source_file import is_remote
 from app_framework.database.loading.source_comparison import COMPARED_BYTES_MAX, select_as_declared
 from app_framework.database.loading.source_rows import add_former_names, count_bytes, read_files
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError
-from app_framework.database.reading.file_table import FileReader
+from app_framework.files.errors import FileRefusedError, join_names
+from app_framework.files.reading.file_table import FileReader
+from app_framework.files.source_file import is_remote
 from app_framework.inference.column_words import AMOUNTS, has_word
 from app_framework.inference.files.file_groups import DataFile, split_sheet
 from app_framework.inference.files.file_heads import read_head

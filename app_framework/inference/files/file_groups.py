@@ -9,15 +9,15 @@ from functools import lru_cache
 from itertools import chain
 from pathlib import Path, PurePath
 
-from app_framework.database.files.compression import SUFFIXES as COMPRESSED
-from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.database.files.source_file import is_remote
-from app_framework.database.model.renamed_columns import (
+from app_framework.files.compression import SUFFIXES as COMPRESSED
+from app_framework.files.formats import FORMATS, FileFormat
+from app_framework.files.renamed_columns import (
     RenamedColumns,
     collect_renames,
     find_new_names,
     list_renames,
 )
+from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_heads import FileHead, simplify_name
 
 SHARED_MIN = 0.8

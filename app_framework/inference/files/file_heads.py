@@ -13,16 +13,16 @@ from pkgutil import resolve_name
 from tempfile import TemporaryDirectory
 
 from app_framework._internal.tabular.errors import DatabaseError
-from app_framework.database.files.compression import unpacked
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import FORMATS, FileFormat, check_format
-from app_framework.database.files.settings import FileSettings
-from app_framework.database.files.source_file import SourceFile, is_remote
-from app_framework.database.parsing.csv_layout import column_name, csv_layout
-from app_framework.database.parsing.file_records import FileRecords, filled_rows
-from app_framework.database.parsing.prepared_file import as_csv
-from app_framework.database.parsing.text_file import literal_path
-from app_framework.database.reading.file_sets import file_parts
+from app_framework.files.compression import unpacked
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.formats import FORMATS, FileFormat, check_format
+from app_framework.files.parsing.csv_layout import column_name, csv_layout
+from app_framework.files.parsing.file_records import FileRecords, filled_rows
+from app_framework.files.parsing.prepared_file import as_csv
+from app_framework.files.parsing.text_file import literal_path
+from app_framework.files.reading.file_sets import file_parts
+from app_framework.files.settings import FileSettings
+from app_framework.files.source_file import SourceFile, is_remote
 
 OBJECTS = 1_000
 """The number of objects whose names are the columns of a file."""
@@ -68,7 +68,7 @@ def read_head(file: str, written: FileFormat, settings: FileSettings, *, with_va
 
 def read_sheet_heads(file: str, settings: FileSettings) -> dict[str, FileHead | None]:
     """Return the beginning of each sheet of a local workbook with several tables, and nothing for any other file."""
-    from app_framework.database.parsing.spreadsheet import table_sheets  # it needs libraries for archives
+    from app_framework.files.parsing.spreadsheet import table_sheets  # it needs libraries for archives
 
     if is_remote(file):
         return {}

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Self
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.inference.event_dates import find_years
 from app_framework.inference.files.file_groups import remove_periods, remove_suffixes
 from app_framework.inference.model import TableRoles

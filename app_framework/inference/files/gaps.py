@@ -12,7 +12,7 @@ from itertools import accumulate, groupby, pairwise
 from statistics import median, median_low
 
 from app_framework._internal.text.relative_period import span_of
-from app_framework.database.files.errors import join_names
+from app_framework.files.errors import join_names
 from app_framework.inference.files.file_groups import remove_suffixes
 from app_framework.inference.files.file_periods import (
     COPY,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from app_framework.database.model.renamed_columns import collect_renames
-from app_framework.database.parsing.csv_layout import column_name
+from app_framework.files.parsing.csv_layout import column_name
+from app_framework.files.renamed_columns import collect_renames
 from app_framework.inference.files.file_groups import (
     DataFile,
     are_related,

@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from app_framework.database.files.errors import join_names
-from app_framework.database.files.formats import FORMATS
-from app_framework.database.files.source_file import is_remote
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
+from app_framework.files.errors import join_names
+from app_framework.files.formats import FORMATS
+from app_framework.files.source_file import is_remote
 from app_framework.inference import column_words as w
 from app_framework.inference.files.file_groups import (
     DataFile,

@@ -13,7 +13,7 @@ from itertools import pairwise
 from statistics import median, median_low
 
 from app_framework._internal.text.relative_period import span_of
-from app_framework.database.files.errors import join_names
+from app_framework.files.errors import join_names
 from app_framework.inference.files.file_periods import FilePeriods, Span, to_date
 from app_framework.inference.files.gaps import (
     DAY,

@@ -8,9 +8,9 @@ from difflib import SequenceMatcher
 from itertools import chain
 from pathlib import Path
 
-from app_framework.database.files.errors import join_names, setting
-from app_framework.database.files.formats import FORMATS
-from app_framework.database.model.renamed_columns import RenamedColumns, collect_renames, declare_renames, list_renames
+from app_framework.files.errors import join_names, setting
+from app_framework.files.formats import FORMATS
+from app_framework.files.renamed_columns import RenamedColumns, collect_renames, declare_renames, list_renames
 from app_framework.inference.files.file_groups import DataFile, columns_of
 from app_framework.inference.files.file_heads import FileHead, simplify_name
 from app_framework.inference.files.merging import merge_files

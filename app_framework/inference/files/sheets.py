@@ -7,11 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.settings import ALL_SHEETS, SHEET_SEPARATOR
-from app_framework.database.files.source_file import is_remote
 from app_framework.database.model.schema import Table
-from app_framework.database.reading.file_sets import SHEET_COLUMN
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.reading.file_sets import SHEET_COLUMN
+from app_framework.files.settings import ALL_SHEETS, SHEET_SEPARATOR
+from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_groups import DataFile, remove_periods, split_sheet
 from app_framework.inference.files.file_heads import read_sheet_heads
 from app_framework.inference.model import TableRoles
@@ -40,7 +40,7 @@ def split_workbooks(table: Table, files: Sequence[DataFile]) -> list[DataFile]:
 
 def _find_empty_sheets(file: str) -> list[str]:
     """Return the sheets that give no rows, although they have the header of the others, or are named like them."""
-    from app_framework.database.parsing.spreadsheet import list_other_sheets, table_sheets  # they need more libraries
+    from app_framework.files.parsing.spreadsheet import list_other_sheets, table_sheets  # they need more libraries
 
     if is_remote(file):
         return []

@@ -6,16 +6,16 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from app_framework._internal.tabular.errors import DatabaseError
-from app_framework.database.files.compression import unpacked
-from app_framework.database.files.errors import FileRefusedError
-from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.database.files.settings import FileSettings
-from app_framework.database.files.source_file import SourceFile
-from app_framework.database.parsing.csv_layout import csv_layout, width
-from app_framework.database.parsing.file_records import FileRecords
-from app_framework.database.parsing.prepared_file import as_csv
-from app_framework.database.parsing.table_check import check_table
-from app_framework.database.reading.file_sets import file_parts
+from app_framework.files.compression import unpacked
+from app_framework.files.errors import FileRefusedError
+from app_framework.files.formats import FORMATS, FileFormat
+from app_framework.files.parsing.csv_layout import csv_layout, width
+from app_framework.files.parsing.file_records import FileRecords
+from app_framework.files.parsing.prepared_file import as_csv
+from app_framework.files.parsing.table_check import check_table
+from app_framework.files.reading.file_sets import file_parts
+from app_framework.files.settings import FileSettings
+from app_framework.files.source_file import SourceFile
 
 _SKIPPING = ("skip_rows", "skip_last_rows", "skip_totals", "skip_footers", "skip_repeated_headers")
 

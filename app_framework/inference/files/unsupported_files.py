@@ -7,9 +7,9 @@ import zlib
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
-from app_framework.database.files.compression import PIECE_BYTES
-from app_framework.database.files.formats import format_of
 from app_framework.database.model.source import unescape
+from app_framework.files.compression import PIECE_BYTES
+from app_framework.files.formats import format_of
 from app_framework.inference.files.file_groups import remove_periods, remove_suffixes
 from app_framework.inference.files.folder_tree import FolderTree, is_data_file
 from app_framework.inference.files.locations import is_folder

@@ -10,15 +10,15 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.database import Database
 from app_framework.database.expressions.parser import UnresolvedNameError
-from app_framework.database.files.formats import format_of_files
-from app_framework.database.files.settings import RECOGNISED
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.rows import Row
 from app_framework.database.model.schema import Table, TableSchema
 from app_framework.database.versions.history import LIST_VIEWED_TABLES, present_rows
 from app_framework.errors import near_matches
+from app_framework.files.formats import format_of_files
+from app_framework.files.settings import RECOGNISED
 from app_framework.inference.column_words import COUNTS, TOTALS, has_word
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
 from app_framework.inference.model import InferredCube, TableRoles

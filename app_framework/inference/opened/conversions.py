@@ -12,10 +12,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from app_framework.database.files.settings import FileSettings
+from app_framework._internal.tabular.quoting import literal, quote
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.loading.source_rows import write_trimmed
-from app_framework.database.model.quoting import literal, quote
-from app_framework.database.model.rows import Row
+from app_framework.files.settings import FileSettings
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.profile import DATE_FORMATS, ColumnProfile, Reader
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from app_framework.database.files.errors import join_names
+from app_framework.files.errors import join_names
 from app_framework.inference.files.file_groups import split_sheet
 from app_framework.inference.files.gaps import name_gap
 from app_framework.inference.opened.warning_kinds import ModelWarning, rank_warnings

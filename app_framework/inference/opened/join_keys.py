@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import VARCHAR, DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import Database, core_of
-from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
-from app_framework.database.model.datatype import VARCHAR, DataType
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Reference, Table
-from app_framework.database.reading.column_notes import add_null_words
 from app_framework.database.versions.history import LIST_VIEWED_TABLES
 from app_framework.database.versions.version import META
+from app_framework.files.formats import FORMATS, LAKES, format_of_files
+from app_framework.files.reading.column_notes import add_null_words
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.opened.column_types import ColumnKey
 from app_framework.inference.opened.conversions import Conversion

@@ -10,14 +10,14 @@ from dataclasses import dataclass, replace
 from math import isinf
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import literal, quote
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.errors import ExpressionError, ModelError, ModelProblem
 from app_framework.database.expressions.parser import UnresolvedNameError, column_text
-from app_framework.database.files.errors import join_names
-from app_framework.database.files.formats import FORMATS, LAKES, format_of_files
-from app_framework.database.model.quoting import literal, quote
-from app_framework.database.model.rows import Row
-from app_framework.database.reading.file_sets import SHEET_COLUMN
 from app_framework.database.versions.history import DataView
+from app_framework.files.errors import join_names
+from app_framework.files.formats import FORMATS, LAKES, format_of_files
+from app_framework.files.reading.file_sets import SHEET_COLUMN
 from app_framework.inference.currencies import JoinedColumns
 from app_framework.inference.files.file_comparison import FileComparison
 from app_framework.inference.files.file_groups import remove_suffixes, split_sheet

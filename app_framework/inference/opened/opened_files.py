@@ -10,13 +10,13 @@ from pathlib import Path
 
 from typing_extensions import override
 
-from app_framework.database.files.errors import join_names, setting
-from app_framework.database.files.formats import format_of_files
-from app_framework.database.files.source_file import is_remote, shown_address
 from app_framework.database.model.file_selection import FileSelection
-from app_framework.database.model.load_warning import LoadWarning, log_load_warnings
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
+from app_framework.files.errors import join_names, setting
+from app_framework.files.formats import format_of_files
+from app_framework.files.load_warning import LoadWarning, log_load_warnings
+from app_framework.files.source_file import is_remote, shown_address
 from app_framework.inference.files.column_warnings import describe_missing_columns, describe_split_tables
 from app_framework.inference.files.file_groups import DataFile, columns_of, name_series
 from app_framework.inference.files.folder_tree import FOLDERS_MAX, FolderTree

@@ -9,8 +9,8 @@ from pathlib import Path
 from textwrap import indent
 
 from app_framework._internal.system.terminal import join_command
-from app_framework.database.files.errors import setting
-from app_framework.database.files.settings import SHEET_SEPARATOR
+from app_framework.files.errors import setting
+from app_framework.files.settings import SHEET_SEPARATOR
 from app_framework.inference.files.file_groups import split_sheet
 from app_framework.inference.opened.opened_files import OpenedFiles, shorten_paths
 from app_framework.inference.opened.warning_kinds import ModelWarning

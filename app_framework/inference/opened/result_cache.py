@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from app_framework.database.model.rows import Row
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.versions.history import LIST_VIEWED_TABLES
 from app_framework.inference.profile import Reader
 

@@ -6,9 +6,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from app_framework.database.files.errors import join_names, setting
-from app_framework.database.model.datatype import VARCHAR
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import VARCHAR
+from app_framework._internal.tabular.quoting import quote
+from app_framework.files.errors import join_names, setting
 from app_framework.inference.column_words import QUANTITIES, STOCKS, has_word
 from app_framework.inference.currencies import JoinedColumns, find_mixed_currencies
 from app_framework.inference.model import TableRoles

@@ -20,7 +20,7 @@ from app_framework.olap.planner.plan import QueryPlan, TopPerGroup
 from app_framework.olap.query import In
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
     from app_framework.olap.model.cube_model import CubeModel
 
 Member = str | int

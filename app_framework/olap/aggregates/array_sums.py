@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from app_framework.database.model.datatype import BIGINT
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import BIGINT
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.aggregates.fallback import FAIL, write_is_precise
 from app_framework.olap.model.aggregation import SUM, Argument, StatePart, summand
 from app_framework.olap.model.cube_model import AggregateMeasure

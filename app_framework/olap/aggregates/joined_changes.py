@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 
 if TYPE_CHECKING:
     from app_framework.database.versions.changed_rows import ChangedRows

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import core_of
 from app_framework.database.errors import ResultTooLargeError
-from app_framework.database.model.quoting import quote
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.database.versions.history import DataView
 from app_framework.olap.aggregates.aggregate import (

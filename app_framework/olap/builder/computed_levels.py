@@ -12,9 +12,9 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import AmbiguousNameError, Name, UnresolvedNameError
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.cube_builder import RESERVED
 from app_framework.olap.calendars.membership import probe_level
 from app_framework.olap.model.aggregation import COUNTS

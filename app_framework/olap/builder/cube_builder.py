@@ -15,9 +15,9 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.columns import Column
+from app_framework._internal.tabular.datatype import BIGINT, VARCHAR, DataType
 from app_framework.database.database import core_of
 from app_framework.database.expressions.parser import Expression, column_text
-from app_framework.database.model.datatype import BIGINT, VARCHAR, DataType
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Reference, TableSchema

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import cast
 
+from app_framework._internal.tabular.datatype import BIGINT
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import Name, UnresolvedNameError
-from app_framework.database.model.datatype import BIGINT
-from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.builder.calculations import CalculationBuilder
 from app_framework.olap.model.aggregation import ARRAY_KINDS, FORMULA, array_formula

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.errors import near_matches
 from app_framework.olap.model.calculation import FunctionCall
 from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, built_on, unknown_level

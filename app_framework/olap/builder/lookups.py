@@ -13,11 +13,11 @@ from dataclasses import replace
 from typing import cast
 
 from app_framework._internal.tabular.columns import Column
+from app_framework._internal.tabular.datatype import VARCHAR, DataType
+from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database import Database
-from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.equality import have_order
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema, latest_column
 from app_framework.errors import near_matches
 from app_framework.olap.model.calculation import Lookup

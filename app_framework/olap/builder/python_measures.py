@@ -11,7 +11,7 @@ from types import CodeType, FunctionType
 from typing import Any, cast
 from weakref import WeakKeyDictionary
 
-from app_framework.database.model.datatype import DataType, UnknownTypeError
+from app_framework._internal.tabular.datatype import DataType, UnknownTypeError
 from app_framework.errors import near_matches
 from app_framework.olap.model.calculation import FunctionCall
 from app_framework.olap.model.definition import MeasureDefinition

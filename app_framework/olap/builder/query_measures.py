@@ -9,8 +9,8 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ModelProblem
-from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.builder.computed_levels import EXPRESSION, LevelComputer, with_computed
 from app_framework.olap.builder.cube_builder import ModelBuilder

@@ -15,7 +15,7 @@ from functools import lru_cache
 from itertools import count
 from types import MappingProxyType
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import AGGREGATIONS, FORMULA, Aggregations, list_row_functions
 from app_framework.olap.model.language import EACH
 from app_framework.olap.model.reader import SHOWN

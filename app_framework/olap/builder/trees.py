@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import BIGINT, DOUBLE, VARCHAR, DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import Expression, Name, UnknownColumnNameError, UnresolvedNameError
-from app_framework.database.model.datatype import BIGINT, DOUBLE, VARCHAR, DataType
-from app_framework.database.model.quoting import quote
 from app_framework.errors import near_matches
 from app_framework.olap.model.aggregation import MIN, Argument, summand
 from app_framework.olap.model.calculation import Signed

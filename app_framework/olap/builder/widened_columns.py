@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.builder.advice import list_ways
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.quoting import literal
 from app_framework.olap.calendars.placeholders import write_is_placeholder
 from app_framework.olap.model.dimension import Level
 from app_framework.olap.model.time_levels import follows, is_above, is_date, is_placed

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.olap.calendars.day_parts import DAY_PARTS, needs_table
 from app_framework.olap.calendars.layout import (
     COUNTS,

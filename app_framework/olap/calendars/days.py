@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.calendars.layout import COUNTS, HAS_FACTS, NUMBER, SIDE, TIME, Calendar, Grain
 
 DAYS_MAX = 40_000

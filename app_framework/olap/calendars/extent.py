@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import re
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.calendars.day_members import (
     guess_member,
     is_computed_from_day,

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import date
 from enum import Enum, auto
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.calendar import SECOND_US, TRUNCATION_UNITS, Period
 from app_framework.olap.model.dimension import Condition, Level

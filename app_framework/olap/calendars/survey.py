@@ -11,10 +11,10 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.stand_ins import StandInError
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.checks import write_is_period
 from app_framework.olap.calendars.day_parts import DAY_PARTS
 from app_framework.olap.calendars.layout import write_first_day

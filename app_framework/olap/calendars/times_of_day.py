@@ -11,8 +11,8 @@ from app_framework._internal.tabular.errors import EngineError
 from app_framework.olap.model.calendar import CALENDAR, SECOND_US, TimeGrain
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.datatype import DataType
     from app_framework.database import Database
-    from app_framework.database.model.datatype import DataType
     from app_framework.olap.model.dimension import Level
 
 _DAY_US = 86_400 * SECOND_US

@@ -21,8 +21,8 @@ from types import MappingProxyType
 
 from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.result_warnings import has_faults
+from app_framework._internal.tabular.rows import Row
 from app_framework.database.commits.commit_listener import CommitNews
-from app_framework.database.model.rows import Row
 from app_framework.olap.cellset import CellSet
 
 Follower = str

@@ -15,8 +15,8 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import core_of
-from app_framework.database.model.quoting import quote
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.calendars.day_sets import READ, write_pairs, write_reach

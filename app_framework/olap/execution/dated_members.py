@@ -9,8 +9,8 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.result_size import find_transfer_limit
-from app_framework.database.model.quoting import quote
 from app_framework.olap.calendars.days import DAYS_MAX, Bind, pack, valued_column, write_list
 from app_framework.olap.model.dimension import FirstMember
 from app_framework.olap.planner.cells import ConditionWriter, key_expressions, select_cells, sort_key, sort_key_columns

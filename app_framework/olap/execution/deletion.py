@@ -8,12 +8,12 @@ from dataclasses import replace
 from itertools import product
 
 from app_framework._internal.tabular.columns import Column
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.values import ValueRefusedError, value_reader
 from app_framework.database import Condition, Delete
 from app_framework.database.expressions.parser import Expression
 from app_framework.database.model.keys import FEW_KEYS, KeyCondition
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.model.values import ValueRefusedError, value_reader
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
 from app_framework.olap.model.dimension import JoinTree, Level, Predicate

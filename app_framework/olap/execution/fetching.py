@@ -9,8 +9,8 @@ from app_framework.olap.base_cube import FrameworkCube
 from app_framework.olap.cellset import CellColumn, CellSet, read_rows
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.rows import ArrowTable, Row
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.rows import ArrowTable, Row
     from app_framework.olap.execution.cube_reader import Fetch
     from app_framework.olap.interfaces import Queryable
     from app_framework.olap.query import CubeQuery

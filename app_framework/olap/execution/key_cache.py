@@ -20,8 +20,8 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol, cast
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.model.quoting import names, quote
-from app_framework.database.model.rows import ArrowStream, ArrowTable
+from app_framework._internal.tabular.quoting import names, quote
+from app_framework._internal.tabular.rows import ArrowStream, ArrowTable
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.model.dimension import JoinTree, Level
 from app_framework.olap.planner.cells import BaseRows

@@ -16,13 +16,13 @@ from typing import IO, Literal, Protocol, TypeGuard, get_args
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.json_text import has_more_values
 from app_framework.database.errors import InvalidRowsError
-from app_framework.database.files.formats import FORMATS, FileFormat
-from app_framework.database.files.settings import RECOGNISED, FileSettings
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.schema import TableSchema
-from app_framework.database.parsing.csv_layout import known_names
-from app_framework.database.parsing.json_rows import ROW_CHARS_MAX, JsonDocument, LargeRowError
 from app_framework.errors import UserError, near_matches
+from app_framework.files.formats import FORMATS, FileFormat
+from app_framework.files.parsing.csv_layout import known_names
+from app_framework.files.parsing.json_rows import ROW_CHARS_MAX, JsonDocument, LargeRowError
+from app_framework.files.settings import RECOGNISED, FileSettings
 from app_framework.olap.errors import WriteRefusedError
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 

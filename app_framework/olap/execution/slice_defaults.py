@@ -11,7 +11,7 @@ from app_framework.olap.model.dimension import Condition, FirstMember, Level, Ma
 from app_framework.olap.query import In
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.olap.planner.plan import QueryPlan
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.execution.key_cache import NATIVE, CachedTable
 from app_framework.olap.model.dimension import Join
 from app_framework.olap.planner.plan import QueryPlan

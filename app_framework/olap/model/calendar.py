@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import date, timedelta
 from types import MappingProxyType
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.definition import ConfigurationPath, LevelDefinition, OrderDefinition
 
 _MONTHS = (

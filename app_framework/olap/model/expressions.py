@@ -6,15 +6,15 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.errors import EngineError
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.database.database import Database, core_of
 from app_framework.database.errors import ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import AmbiguousNameError, Expression, Resolve, UnknownColumnNameError
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.file_doubt import ColumnUse
 from app_framework.database.model.model_constraint import ModelConstraint
 from app_framework.database.model.schema import TableSchema
+from app_framework.files.file_doubt import ColumnUse
 from app_framework.olap.model.definition import ConfigurationPath
 from app_framework.olap.model.dimension import JoinTree, Path
 

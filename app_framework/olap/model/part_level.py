@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.parts import PART
-from app_framework.database.model.quoting import quote
 from app_framework.olap.model.definition import (
     CubeDefinition,
     DimensionDefinition,

@@ -12,9 +12,9 @@ import json
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.database.model.model_constraint import ModelConstraint
-from app_framework.database.model.quoting import literal, quote
 
 DEPTH_MAX = 50
 """The largest number of levels of a tree. One query can show all of them."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, JoinTree, Level, Path, levels_of

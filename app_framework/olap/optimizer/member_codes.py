@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, TypeVar
 
+from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database.database import core_of
-from app_framework.database.model.quoting import literal, names, quote
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.database.versions.history import DataView, rows_since
 from app_framework.olap.optimizer.statistics import STALE_USES_MAX, Run

@@ -10,8 +10,8 @@ from app_framework.olap.optimizer.top_cells import TopCells, bound_groups
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.rows import Row
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.olap.optimizer.bitmaps import DistinctBitmaps
     from app_framework.olap.planner.plan import QueryPlan

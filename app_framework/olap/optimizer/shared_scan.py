@@ -19,7 +19,7 @@ from functools import cached_property
 from math import prod
 from typing import TypeGuard
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import ROWS, StatePart
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, FirstMember, Level, Path, Predicate, Slice, levels_of

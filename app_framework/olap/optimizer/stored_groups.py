@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import DatabaseError
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.optimizer.optimizer import Optimizer, ScanRewriter
 
 if TYPE_CHECKING:

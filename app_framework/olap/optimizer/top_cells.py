@@ -27,7 +27,7 @@ from app_framework.olap.planner.plan import QueryPlan, TopPerGroup
 from app_framework.olap.query import In, Order
 
 if TYPE_CHECKING:
-    from app_framework.database.model.rows import Row
+    from app_framework._internal.tabular.rows import Row
 
 CANDIDATES_MAX = 5_000
 """The most cells whose members become a filter."""

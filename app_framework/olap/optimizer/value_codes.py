@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from app_framework.database.model.datatype import BIGINT
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import BIGINT
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import Argument
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Join

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 import pyarrow as pa
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import received
 from app_framework.olap.model.dimension import Level, Path, chooses_members, levels_of, place_of
 from app_framework.olap.planner.bridges.first_marks import is_first_mark

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, cast
 
 import pyarrow as pa
 
+from app_framework._internal.tabular.datatype import BIGINT
 from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.database import core_of
 from app_framework.database.errors import ResultTooLargeError
-from app_framework.database.model.datatype import BIGINT
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
 from app_framework.olap.errors import QueryError

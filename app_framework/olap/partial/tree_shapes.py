@@ -13,8 +13,8 @@ from uuid import UUID
 
 import pyarrow as pa
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
-from app_framework.database.model.datatype import DataType
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_LEVEL, UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.partial.query import (

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import NoReturn
 
-from app_framework.database.model.datatype import BIGINT, DOUBLE
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import BIGINT, DOUBLE
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.additivity import Additivity
 from app_framework.olap.model.aggregation import AGGREGATIONS, COUNT, SUM

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.calculation import Cumulative
 from app_framework.olap.model.time_levels import is_date
 from app_framework.olap.planner.cells import RowSource, select_cells, sort_key, write_group_keys, write_member

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.olap.model.aggregation import SINGLE_VALUE
 from app_framework.olap.model.calculation import AnyCalculation, At, Lookup, Per, Shift
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, Measure, built_on

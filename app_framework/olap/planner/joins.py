@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 
 WriteJoin = Callable[[str, Sequence[str]], str]
 """Writes a join, given its alias and the columns that it aggregates."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cells import sort_key
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import PartialState
 from app_framework.olap.model.cube_model import AggregateMeasure
 from app_framework.olap.model.dimension import Condition, Level, Path, table_of

@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.olap.planner.cuboids import Key
 
 _MONTH = (

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import literal
 from app_framework.olap.model.dimension import Condition
 from app_framework.olap.planner.cells import ConditionWriter, RowSource
 from app_framework.olap.query import member_text

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.calculation import Signed
 from app_framework.olap.model.cube_model import FormulaMeasure, Measure
 from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, Predicate, Subtrees

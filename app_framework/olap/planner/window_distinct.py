@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 
 PLACE = quote("#place")
 """The column with the place of a cell."""

@@ -14,9 +14,9 @@ from typing import Any
 from sqlalchemy import Connection
 from typing_extensions import override
 
+from app_framework._internal.tabular.datatype import VARCHAR, DataType
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.errors import InvalidRowsError
-from app_framework.database.model.datatype import VARCHAR, DataType
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import ServiceUnavailableError
 from app_framework.sql.copying.table_query import (

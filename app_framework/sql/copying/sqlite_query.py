@@ -10,8 +10,8 @@ from typing import Any
 from sqlalchemy import Connection, MetaData, make_url, text, types
 from typing_extensions import override
 
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.sql.copying.table_query import DescribedQuery, QueryColumn
 from app_framework.sql.database import SqlDatabase
 

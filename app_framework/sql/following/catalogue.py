@@ -10,7 +10,7 @@ from typing import Any
 
 from sqlalchemy import Connection, text
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 
 EVENTS = ("INSERT", "UPDATE", "DELETE", "TRUNCATE")
 FUNCTION = "record_keys"

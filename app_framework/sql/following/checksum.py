@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.sql.copying.table_query import QueryColumn
 

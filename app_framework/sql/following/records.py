@@ -11,7 +11,7 @@ from itertools import chain
 
 from sqlalchemy import Connection, text
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.sql.plain_text import plain_text
 

@@ -18,7 +18,7 @@ from alembic import op
 from sqlalchemy import Connection, text
 from sqlalchemy.exc import DBAPIError
 
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.quoting import literal
 from app_framework.sql.following.catalogue import EVENTS, FUNCTION, MISSES, OUR_FUNCTIONS, quote_table, read_recording
 from app_framework.sql.plain_text import plain_text
 

@@ -11,7 +11,7 @@ from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.compiler import compiles
 from sqlalchemy.sql.compiler import SQLCompiler
 
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.quoting import literal
 from app_framework.sql.errors import MigrationError
 from app_framework.sql.migrations.column_types import resolve_type
 from app_framework.sql.migrations.history import Drop

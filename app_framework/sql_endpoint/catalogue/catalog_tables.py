@@ -8,7 +8,7 @@ from importlib.resources import as_file
 
 import duckdb
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.olap.execution.arrow import arrow_type
 from app_framework.sql_endpoint.relations import FOLDER, SCHEMAS, Relation, relations
 from app_framework.sql_endpoint.settings import ConnectionSettings

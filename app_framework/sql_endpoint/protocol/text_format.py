@@ -18,8 +18,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from app_framework._internal.tabular.quoting import literal
 from app_framework._internal.text.time_zones import write_duckdb_zone
-from app_framework.database.model.quoting import literal
 from app_framework.sql_endpoint import types
 from app_framework.sql_endpoint.types import PostgresType, is_array, postgres_type
 from app_framework.sql_endpoint.typing.signatures import text_template

@@ -10,8 +10,8 @@ from typing import Any
 
 import duckdb
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.functions import FUNCTIONS, OPERATORS
-from app_framework.database.model.quoting import quote
 from app_framework.olap.builder.query_measures import GROWING, JOINING
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of
 from app_framework.sql_endpoint.translation.constants import Constants, list_columns, select_of

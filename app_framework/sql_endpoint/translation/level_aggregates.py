@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from app_framework.database.model.quoting import names, quote
+from app_framework._internal.tabular.quoting import names, quote
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead, LevelRead
 
 ROWS = "rows of the cube"

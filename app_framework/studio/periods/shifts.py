@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from datetime import date
 from itertools import groupby
 
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework._internal.text.relative_period import RelativePeriod, add_units, span_of
-from app_framework.database.model.quoting import literal, quote
 from app_framework.studio.periods.coverage import DAY, DayRange
 from app_framework.studio.periods.levels import UNIT_DAYS, GregorianLevel, ListedLevel, TimeLevel
 

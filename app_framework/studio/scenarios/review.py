@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from decimal import localcontext
 from typing import TYPE_CHECKING, NamedTuple
 
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.version_columns import ID
 from app_framework.database import TableSchema
-from app_framework.database.model.quoting import quote
-from app_framework.database.model.version_columns import ID
 from app_framework.database.versions.approval import find_changes, select_records
 from app_framework.database.versions.branch_differences import find_difference
 from app_framework.database.versions.branches import NO_ROW

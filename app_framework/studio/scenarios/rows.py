@@ -9,10 +9,10 @@ from collections.abc import Iterable, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database import TableSchema
 from app_framework.database.model.changes import Condition
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import quote
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

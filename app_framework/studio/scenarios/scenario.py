@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from typing import TYPE_CHECKING, TypeVar
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Branch, Commit, Database
 from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, ReadOnlyTableError
 from app_framework.database.model.changes import Delete
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of
 from app_framework.database.versions.branches import MASTER, Overlay
 from app_framework.database.versions.version import Ledger

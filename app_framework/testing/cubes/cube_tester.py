@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from app_framework._internal.clock import Clock
 from app_framework._internal.engine_reuse import reusing_engines
 from app_framework._internal.tabular.errors import EngineError
+from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.values import ValueRefusedError, column_reader
 from app_framework.database.database import Database
 from app_framework.database.limits import DatabaseLimits
 from app_framework.database.model.changes import Change, Commit, Insert
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Reference, Table, TableSchema
-from app_framework.database.model.values import ValueRefusedError, column_reader
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.version import Branch
 from app_framework.errors import near_matches

@@ -14,9 +14,9 @@ from enum import Enum
 from typing import Any, cast
 from uuid import UUID
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.rows import ArrowStream
 from app_framework._internal.text.row_json import include_index, list_rows
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.rows import ArrowStream
 
 Rows = Iterable[object] | ArrowStream
 """Mappings, dataclasses or pydantic models, or a table of pyarrow, polars or pandas."""

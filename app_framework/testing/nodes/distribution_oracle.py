@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.parts import PART
-from app_framework.database.model.quoting import quote
 from app_framework.database.model.schema import Reference, Table, TableSchema
 from app_framework.database.versions.branches import MASTER
 

@@ -17,8 +17,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.quoting import literal
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.quoting import literal
 from app_framework.verify.columns import NaiveColumn
 from app_framework.verify.names import named
 

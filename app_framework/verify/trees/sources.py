@@ -8,10 +8,10 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from app_framework._internal.tabular.datatype import VARCHAR
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import Name
 from app_framework.database.model.amounts import write_tables
-from app_framework.database.model.datatype import VARCHAR
-from app_framework.database.model.quoting import quote
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.query import CubeQuery
@@ -20,8 +20,8 @@ from app_framework.verify.columns import NaiveColumns
 from app_framework.verify.trees.naive_tree import NaiveTree, Node
 
 if TYPE_CHECKING:
+    from app_framework._internal.tabular.rows import Row
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.database.model.rows import Row
     from app_framework.database.versions.history import DataView
     from app_framework.distribution import QueryCube
     from app_framework.olap.interfaces import Queryable

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import ExpressionParser
-from app_framework.database.model.quoting import quote
 from app_framework.olap.model.definition import CubeDefinition, LevelDefinition
 from app_framework.verify.columns import Columns
 from app_framework.verify.naive_model import NaiveLevel, NaiveModel

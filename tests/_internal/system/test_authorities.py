@@ -17,9 +17,9 @@ from app_framework import Application
 from app_framework._internal.system import authorities
 from app_framework.client import DocumentStore, connect
 from app_framework.client.saved_login import ProgramLogin
-from app_framework.database.files.remote import find_remote
 from app_framework.engines.clickhouse import ClickHouse
 from app_framework.engines.engine import EngineSettings
+from app_framework.files.remote import find_remote
 from app_framework.security.tls import TlsFiles
 from app_framework.testing import ContextRunner
 from tests.certificates import Certificates

@@ -9,8 +9,8 @@ from decimal import Decimal
 import pytest
 from hypothesis import example, given, strategies as st
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database import Database, ModelError, Source, Table
-from app_framework.database.model.datatype import DataType
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.http.workbook import _convert_number_format
 from app_framework.olap.model.expressions import FormatError, NumberFormat, read_format

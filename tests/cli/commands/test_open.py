@@ -21,7 +21,7 @@ from app_framework.testing import ContextRunner
 from tests.cli.commands.opened_files import opened as opened
 from tests.cli.commands.running_node import DEADLINE_S, node
 from tests.cli.conftest import Af
-from tests.database.files.file_servers import serving
+from tests.files.file_servers import serving
 
 SALES = "day;city;amount\n" + "".join(
     f"{1 + day % 28:02}.{1 + day % 12:02}.{2019 + day % 4};{('Köln', 'Ulm')[day % 2]};{day}.000,50\n"

@@ -14,12 +14,12 @@ import duckdb
 import pytest
 
 from app_framework import Application
+from app_framework._internal.tabular.rows import Row
 from app_framework.database import Database, DatabaseLimits, Insert, ResultTooLargeError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.commits import checkpoints, compression
 from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
-from app_framework.database.model.rows import Row
 from app_framework.database.versions.history import DataView
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper

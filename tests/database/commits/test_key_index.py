@@ -8,11 +8,11 @@ from pathlib import Path
 import duckdb
 import pytest
 
+from app_framework._internal.tabular.rows import Row, whole
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, InvalidRowsError, Source, Table
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.model.keys import with_keys
-from app_framework.database.model.rows import Row, whole
 from app_framework.olap import delete_where
 
 ROWS = 20_000

@@ -10,6 +10,8 @@ import pyarrow as pa
 import pytest
 from hypothesis import example, given, settings, strategies as st
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.values import ValueRefusedError, column_reader, value_reader
 from app_framework.database import (
     BadRow,
     Condition,
@@ -23,8 +25,6 @@ from app_framework.database import (
 )
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import BranchConflictError
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.values import ValueRefusedError, column_reader, value_reader
 from tests.database.commits.keyed_rows import KEYED, rows_at
 from tests.examples import examples
 

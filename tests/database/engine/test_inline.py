@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from app_framework._internal.tabular.datatype import BIGINT
 from app_framework.database import Column, Database, EngineError, Insert, Source, Table
 from app_framework.database.engine.engine_pool import EnginePool
-from app_framework.database.model.datatype import BIGINT
 from app_framework.errors import ServiceUnavailableError
 from app_framework.testing.virtual_time import run_virtually
 

@@ -19,7 +19,7 @@ from app_framework.database import Database, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.health import DatabaseHealth
 from app_framework.testing import ContextRunner
-from tests.database.files.file_servers import bucket as bucket, files as files
+from tests.files.file_servers import bucket as bucket, files as files
 
 SCHEMA = pa.schema(
     {"id": pa.int64(), "city": pa.string(), "amount": pa.decimal128(9, 2), "at": pa.timestamp("us", "UTC")}

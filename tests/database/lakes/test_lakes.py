@@ -22,7 +22,6 @@ from pyarrow import fs
 
 from app_framework.database import Database, ModelError, Source
 from app_framework.inference.files.data_files import tables_of_files
-from tests.database.files.file_servers import bucket, files, serving  # noqa: F401 - fixtures
 from tests.database.lakes.lake_tables import (
     SCHEMA,
     Delta,
@@ -36,6 +35,7 @@ from tests.database.lakes.lake_tables import (
     wait_for,
 )
 from tests.examples import sample
+from tests.files.file_servers import bucket, files, serving  # noqa: F401 - fixtures
 
 
 @pytest.mark.slow

@@ -7,8 +7,8 @@ import pytest
 
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.errors import ModelError, ReadOnlyTableError
-from app_framework.database.files.settings import FileSettings
 from app_framework.database.model.parts import Layout, TableParts
+from app_framework.files.settings import FileSettings
 
 
 def place(node, nodes="abc", by=("id",)):

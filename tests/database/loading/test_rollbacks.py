@@ -7,7 +7,7 @@ import pytest
 from deltalake import write_deltalake
 
 from app_framework.database import Database, Insert, ModelError, Source, Table
-from app_framework.database.reading.file_table import FileReader
+from app_framework.files.reading.file_table import FileReader
 
 pytestmark = pytest.mark.slow
 PLAN = Table("plan", columns={"id": "int", "amount": "int"})

@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Database, ModelError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.files.settings import FileSettings
+from app_framework.files.settings import FileSettings
 from app_framework.testing import ContextRunner
 
 

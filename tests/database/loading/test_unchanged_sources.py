@@ -9,9 +9,9 @@ import duckdb
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, ModelError, Source, Table
-from app_framework.database.files.settings import FileSettings
 from app_framework.database.loading import loaded_content
-from app_framework.database.reading.file_table import FileReader
+from app_framework.files.reading.file_table import FileReader
+from app_framework.files.settings import FileSettings
 
 pytestmark = pytest.mark.slow
 LINES = "id,city\n1,Köln\n2,Graz\n"

@@ -9,9 +9,9 @@ from uuid import UUID
 
 import pytest
 
+from app_framework._internal.tabular.datatype import DataType
+from app_framework._internal.tabular.values import ValueRefusedError, value_reader
 from app_framework.database import Condition, Database, Delete, Insert, InvalidRowsError, Table
-from app_framework.database.model.datatype import DataType
-from app_framework.database.model.values import ValueRefusedError, value_reader
 
 at = datetime.fromisoformat
 GOOD: list[tuple[str, object, object]] = [

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, InvalidRowsError, Table
-from app_framework.database.parsing import json_rows
+from app_framework.files.parsing import json_rows
 from app_framework.olap.execution import row_formats
 from app_framework.olap.execution.row_formats import ROW_FORMATS, RowFormat, RowFormatError, read_rows
 from app_framework.olap.execution.unpacked_size import UnpackedLimit

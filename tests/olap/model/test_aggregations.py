@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database import Database, Source, Table
-from app_framework.database.model.datatype import DataType
 from app_framework.olap import (
     AGGREGATIONS,
     Aggregation,

@@ -14,10 +14,10 @@ import pytest
 import yaml
 from hypothesis import given, settings, strategies as st
 
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.database import Database, Insert, InvalidRowsError, ModelError, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.model.changes import Condition, Delete
-from app_framework.database.model.datatype import DataType
 from app_framework.olap import (
     Cube,
     CubeDefinition,

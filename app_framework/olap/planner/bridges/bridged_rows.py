@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.dimension import (
     Condition,
     Join,

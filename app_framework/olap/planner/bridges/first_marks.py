@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 
-from app_framework.database.model.datatype import DataType
+from app_framework._internal.tabular.datatype import DataType
 from app_framework.olap.model.dimension import NATURAL, Level, place_of
 from app_framework.olap.planner.cuboids import Cuboid
 

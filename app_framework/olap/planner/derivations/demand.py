@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, TypeAlias
 
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.model.calculation import AnyCalculation, At, Closing, Filtered, LastMember, Shift
 from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure, applications_of, built_on

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from hashlib import blake2b
 
-from app_framework.database.model.datatype import BIGINT
-from app_framework.database.model.quoting import quote
+from app_framework._internal.tabular.datatype import BIGINT
+from app_framework._internal.tabular.quoting import quote
 from app_framework.olap.model.aggregation import COUNT, COUNTS, SUM
 from app_framework.olap.model.calculation import (
     At,

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from app_framework.database.model.quoting import literal, quote
+from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.olap.model.cube_model import Measure
 from app_framework.olap.model.dimension import POSITION, ElementLevel, list_kept_members, shown
 from app_framework.olap.planner.cells import AggregatedCells, ConditionWriter, columns_of, indented
