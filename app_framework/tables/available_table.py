@@ -37,10 +37,10 @@ from app_framework.documents.storage.database_file import (
     DatabaseFile,
     Item,
 )
-from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
+from app_framework.storage.subjects import subject_of
 from app_framework.tables.changes import RESPONSE_BYTES_MAX, Changes, ConflictedRow
 from app_framework.tables.engine import EndCheck, Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnfinishedPurgeError, UnstableTableError

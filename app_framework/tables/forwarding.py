@@ -7,8 +7,8 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from app_framework.documents.subjects import subject_of
 from app_framework.messaging.errors import DeadlineExceededError, MessengerError, RemoteError
+from app_framework.storage.subjects import subject_of
 from app_framework.tables.engine import TableEngine
 from app_framework.tables.errors import ListTimeoutError, PartitionUnavailableError, UnclearOutcomeError
 from app_framework.tables.nodes import TableNodes

@@ -10,11 +10,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from app_framework.cluster.state.links import NO_FAULTS, Links
-from app_framework.documents.subjects import ROOT
 from app_framework.messaging.beacon import Beacon
 from app_framework.messaging.bus import Message
 from app_framework.messaging.messenger import Messenger
 from app_framework.storage.soundness import DamagedFileError
+from app_framework.storage.subjects import ROOT
 from app_framework.tables.clock import TableClock
 from app_framework.tables.history import ReplicaId
 from app_framework.tables.partition import SILENCE_S

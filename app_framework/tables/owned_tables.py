@@ -21,7 +21,6 @@ from typing import Any
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.files.damage import quarantine
-from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import MessengerError
@@ -29,6 +28,7 @@ from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Service
 from app_framework.storage.folder_age import FolderAge
 from app_framework.storage.soundness import WATCH_EVERY_S, DamagedFileError
+from app_framework.storage.subjects import subject_of
 from app_framework.tables.changes import Changes, TableChanges
 from app_framework.tables.engine import Keys
 from app_framework.tables.errors import PartitionUnavailableError, UnknownTableError, UnstableTableError

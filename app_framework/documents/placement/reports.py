@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from app_framework.documents.model.change_vector import ChangeVector
-from app_framework.documents.subjects import subject_of
 from app_framework.messaging.messenger import Messenger
+from app_framework.storage.subjects import subject_of
 
 TIMEOUT_S = 2.0
 

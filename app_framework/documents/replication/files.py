@@ -18,11 +18,11 @@ from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework.documents.errors import DatabaseUnavailableError, LostDatabaseError
 from app_framework.documents.placement.record import DatabaseRecord, DatabaseReplica
 from app_framework.documents.storage.database_file import DatabaseFile, check_content
-from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
 from app_framework.storage.soundness import DamagedFileError, Soundness
+from app_framework.storage.subjects import subject_of
 
 _logger = logging.getLogger("app_framework.documents.replica_files")
 

@@ -20,10 +20,10 @@ from app_framework.documents.replication.wire import CHUNK_BYTES, BrokenPageErro
 from app_framework.documents.storage.attachments import hashes_in
 from app_framework.documents.storage.database_file import Page, Pull
 from app_framework.documents.storage.number_gaps import NO_GAPS, NumberGaps
-from app_framework.documents.subjects import subject_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
+from app_framework.storage.subjects import subject_of
 
 _logger = logging.getLogger("app_framework.documents.link")
 

@@ -12,9 +12,9 @@ from app_framework.documents.errors import DatabaseUnavailableError
 from app_framework.documents.placement.reports import report_bytes
 from app_framework.documents.replication.link import LinkState, pull_page
 from app_framework.documents.replication.wire import CHUNK_BYTES, page_chunks, read_pull
-from app_framework.documents.subjects import subject_of
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
+from app_framework.storage.subjects import subject_of
 
 SENDING = ".sending"
 """The ending of a copy for another node. Such a file is outdated when the node starts."""

@@ -22,7 +22,6 @@ from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.model.schema import is_logged
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.subjects import Operation, subject_of
 from app_framework.documents.tasks.definition import TableTarget
 from app_framework.documents.tasks.errors import TaskChangeError
 from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource
@@ -33,6 +32,7 @@ from app_framework.errors import ServiceUnavailableError, near_matches
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call
+from app_framework.storage.subjects import Operation, subject_of
 
 _logger = logging.getLogger("app_framework.documents.table_tasks")
 

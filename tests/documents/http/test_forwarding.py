@@ -19,7 +19,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.http import databases as document_databases
 from app_framework.documents.placement.registry import READY_TIMEOUT_S
 from app_framework.documents.replication import local_replicas
-from app_framework.documents.subjects import subject_of
+from app_framework.storage.subjects import subject_of
 from app_framework.testing import ContextRunner
 from app_framework.web import WebApp
 from tests.certificates import Certificates
