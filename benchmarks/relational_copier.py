@@ -16,10 +16,9 @@ import psycopg
 import app_framework
 from app_framework.database import Database, Table
 from app_framework.database.feeding.refresh import refresh_tables
-from app_framework.sql import DatabaseSettings, SqlDatabase
 from app_framework.sql.copying.table_feed import SqlTableFeed
 from app_framework.sql.copying.tables import create_query
-from app_framework.sql.database import read_address
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 
 COLUMNS = {
     "id": "bigint", "code": "uuid", "customer": "varchar", "price": "decimal(12,2)", "placed": "timestamptz",

@@ -25,7 +25,8 @@ from pydantic.fields import FieldInfo
 from pydantic_core import PydanticUndefined
 
 from app_framework import boot
-from app_framework.boot import ApplicationContext, ConfigProperties, Duration, EndpointRegistry, SecretStr
+from app_framework.boot import ApplicationContext, ConfigProperties, Duration, SecretStr
+from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.starters import discover_starters
 from app_framework.cli.program import program
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration

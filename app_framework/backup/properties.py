@@ -7,7 +7,8 @@ from datetime import timedelta
 
 from pydantic import ValidationInfo, field_validator
 
-from app_framework.boot import ConfigGlob, ConfigProperties, Duration, Field
+from app_framework.boot import ConfigProperties, Duration, Field
+from app_framework.boot.config.properties import ConfigGlob
 from app_framework.boot.tasks.schedule import Schedule
 
 

@@ -15,7 +15,7 @@ from app_framework.cli.failures import CommandError
 from app_framework.client import ProblemError
 
 if TYPE_CHECKING:
-    from app_framework.backup import BackupRepository
+    from app_framework.backup.repository import BackupRepository
     from app_framework.cli.connection import Connection
 
 REPLACE_HINT = (

@@ -21,11 +21,13 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.security import Authenticator, ClusterSecret, Credentials, DataUse, Principal
+from app_framework.security import Authenticator, DataUse, Principal
 from app_framework.security.access_rules import ANYONE, AccessRule
 from app_framework.security.autoconfigure import configured_credentials
+from app_framework.security.credentials import Credentials
 from app_framework.security.cube_rules import EVERYBODY
 from app_framework.security.properties import SecurityProperties
+from app_framework.security.secret import ClusterSecret
 from app_framework.security.sessions import METADATA
 from app_framework.web.app import Later, Routes
 

@@ -10,7 +10,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from app_framework.boot import Endpoint, EndpointRegistry, EndpointRequest, EndpointResponse
+from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse
+from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.actuator.endpoint import UnknownNameError
 from app_framework.boot.actuator.endpoints import HealthEndpoint
 from app_framework.errors import NoSuchNameError

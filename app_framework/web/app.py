@@ -17,8 +17,8 @@ from pkgutil import resolve_name
 from types import FunctionType
 from typing import TYPE_CHECKING
 
-from app_framework.boot import ApplicationContext, EndpointRegistry, Lifecycle
-from app_framework.boot.actuator import RouteMapping
+from app_framework.boot import ApplicationContext, Lifecycle
+from app_framework.boot.actuator import EndpointRegistry, RouteMapping
 from app_framework.security import AccessRule, DataUse
 from app_framework.web.declarations import check_declarations
 from app_framework.web.studio.asset_files import find_assets

@@ -11,8 +11,8 @@ from typing import Any
 from sqlalchemy import URL, text
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
-from app_framework.sql import DatabaseSettings, NoFreeConnectionError, SqlDatabase, defaults
-from app_framework.sql.database import read_address
+from app_framework.sql import NoFreeConnectionError, defaults
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 from app_framework.testing import postgres
 from benchmarks.trials import Bound, Figure, Tell, merge_trials
 

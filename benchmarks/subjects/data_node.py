@@ -13,8 +13,8 @@ import sys
 from pathlib import Path
 
 from app_framework.cluster.store.remote import RemoteConsensusStore
-from app_framework.distribution import Concealment
 from app_framework.distribution.data_cube import DataCube
+from app_framework.distribution.model.model_publisher import Concealment
 from benchmarks.facts import Model
 from benchmarks.messaging import connect, read_connection, say_ready
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from app_framework import Application
 from app_framework.boot import Lifecycle, component
-from app_framework.documents import DocumentDatabases, change_of
+from app_framework.documents import DocumentDatabases
+from app_framework.documents.storage.document import change_of
 from benchmarks.subjects.document import DOCUMENT
 
 

@@ -14,7 +14,8 @@ from pathlib import Path
 
 import duckdb
 
-from app_framework.security import ClusterSecret, ViewerTokens
+from app_framework.security import ViewerTokens
+from app_framework.security.secret import ClusterSecret
 from benchmarks.machine import CALM_AFTER_START_S, wait_until_idle
 from benchmarks.processes import ROOT, af, served
 from benchmarks.start import READY

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from playwright.sync_api import expect, sync_playwright
 
-from app_framework.documents import ChangeVector
+from app_framework.documents.model.change_vector import ChangeVector
 from tests.acceptance.cluster import Cluster, ClusterNode, cluster, until
 from tests.acceptance.documents import ALONE, HERE, create, get, put, until_members, until_there
 from tests.chromium import FLAGS, PATH, needs_chromium

@@ -16,8 +16,9 @@ import pytest
 from click.testing import CliRunner
 
 from app_framework import Application
-from app_framework.backup import BackupRepository, open_storage
 from app_framework.backup.node import NodeBackups
+from app_framework.backup.repository import BackupRepository
+from app_framework.backup.storage import open_storage
 from app_framework.boot import Started, component, on_event
 from app_framework.cli.program import program
 from app_framework.database import Database, Insert

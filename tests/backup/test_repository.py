@@ -13,10 +13,11 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app_framework.backup import Backup, BackupRepository, open_storage, storage
+from app_framework.backup import storage
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
+from app_framework.backup.repository import Backup, BackupRepository
 from app_framework.backup.source import BackupContent
-from app_framework.backup.storage import UNFINISHED_RETAINED_S
+from app_framework.backup.storage import UNFINISHED_RETAINED_S, open_storage
 from app_framework.files import remote
 from tests.acceptance.trouble import free_port
 from tests.backup.memory_bucket import MemoryBucket, StoredObject, memory_bucket as memory_bucket

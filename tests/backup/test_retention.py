@@ -9,12 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.backup import Backup, BackupContent, BackupRepository, open_storage
+from app_framework.backup import BackupContent
 from app_framework.backup.choice import choose_installation
 from app_framework.backup.errors import UnclearInstallationError
 from app_framework.backup.installation import Installation
 from app_framework.backup.labels import TIME, Label
+from app_framework.backup.repository import Backup, BackupRepository
 from app_framework.backup.retention import Retention
+from app_framework.backup.storage import open_storage
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 HOUR, DAY = timedelta(hours=1), timedelta(days=1)

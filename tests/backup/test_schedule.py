@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.backup import Backup, BackupRepository, open_storage
 from app_framework.backup.node import NodeBackups
+from app_framework.backup.repository import Backup, BackupRepository
 from app_framework.backup.schedule import BackupSchedule
+from app_framework.backup.storage import open_storage
 from app_framework.boot.tasks.schedule import Schedule
 from app_framework.cluster.task_claims import ClusterTaskClaims
 from app_framework.documents.storage.document import change_of

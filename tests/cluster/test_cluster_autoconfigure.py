@@ -21,9 +21,10 @@ from app_framework.cluster.autoconfigure import (
 )
 from app_framework.cluster.health import ClusterHealth
 from app_framework.cluster.node import ClusterNode
-from app_framework.messaging import MemoryNetwork, Messengers, NatsBus
+from app_framework.messaging import MemoryNetwork, Messengers
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration, NatsAutoConfiguration
 from app_framework.messaging.messenger import Messenger
+from app_framework.messaging.nats_bus import NatsBus
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.testing import ContextRunner
 from tests.acceptance.trouble import nats_server

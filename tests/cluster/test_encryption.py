@@ -20,12 +20,13 @@ from app_framework.cluster.errors import EncryptionDiffersError, PlainNodeError,
 from app_framework.cluster.membership.peers import HttpPeers
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.properties import ClusterProperties
-from app_framework.messaging import Messenger, NatsBus
+from app_framework.messaging import Messenger
 from app_framework.messaging.errors import DisconnectedError, StreamBrokenError
 from app_framework.messaging.messenger import Call
-from app_framework.security import ClusterSecret
+from app_framework.messaging.nats_bus import NatsBus
 from app_framework.security.errors import TlsFileError
 from app_framework.security.node_certificate import NodeCertificate
+from app_framework.security.secret import ClusterSecret
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.serving.server import WebServer
 from app_framework.web.serving.uvicorn_server import TLS_RECORD, PlainOrEncrypted

@@ -9,8 +9,9 @@ import pyarrow as pa
 
 from app_framework.database import Database, Table
 from app_framework.database.engine.engine_pool import EnginePool
-from app_framework.distribution import Concealment, Contribution, DataCubeId, PublishedModel, publish_model
-from app_framework.distribution.protocol.contribution import path_levels
+from app_framework.distribution.model.model_publisher import Concealment, publish_model
+from app_framework.distribution.model.published_model import PublishedModel
+from app_framework.distribution.protocol.contribution import Contribution, DataCubeId, path_levels
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.partial.paths import Paths
 

@@ -13,9 +13,9 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.feeds import DirectoryFeed, Folder
+from app_framework.feeds import Folder
 from app_framework.feeds.autoconfigure import FeedsAutoConfiguration
-from app_framework.feeds.directory import DirectoryRules
+from app_framework.feeds.directory import DirectoryFeed, DirectoryRules
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 

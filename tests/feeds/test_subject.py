@@ -21,8 +21,10 @@ from app_framework.feeds import SubjectFeed
 from app_framework.feeds.autoconfigure import Feeds, FeedsAutoConfiguration
 from app_framework.feeds.batch import PendingMessage
 from app_framework.feeds.health import FeedsHealth
-from app_framework.messaging import MemoryNetwork, Messenger, NatsBus, NatsServer, RemoteError
+from app_framework.messaging import MemoryNetwork, Messenger, RemoteError
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration, NatsAutoConfiguration
+from app_framework.messaging.nats_bus import NatsBus
+from app_framework.messaging.server import NatsServer
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from tests.examples import examples

@@ -15,8 +15,8 @@ import yaml
 from app_framework import open_cube
 from app_framework.database import Database, DatabaseLimits, Source, Table
 from app_framework.files.settings import FileSettings
-from app_framework.inference import infer_application, tables_of_files
-from app_framework.inference.files.data_files import open_tables
+from app_framework.inference.application import infer_application
+from app_framework.inference.files.data_files import open_tables, tables_of_files
 from app_framework.inference.files.file_choices import FileChoice
 from tests.inference.conftest import Infer, open_files, write
 

@@ -8,7 +8,8 @@ import pytest
 
 from app_framework.cli.opened_files import summary
 from app_framework.files.errors import FileRefusedError
-from app_framework.inference import InferredApplication, tables_of_files
+from app_framework.inference.application import InferredApplication
+from app_framework.inference.files.data_files import tables_of_files
 from tests.inference.conftest import Infer, open_files, write
 from tests.inference.sample_files import FLIGHTS
 

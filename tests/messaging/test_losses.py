@@ -11,19 +11,13 @@ import pytest
 
 from app_framework import Lifecycle, bean, component
 from app_framework.errors import UserError
-from app_framework.messaging import (
-    Call,
-    DeadlineExceededError,
-    Message,
-    Messenger,
-    MessengerLimits,
-    NatsBus,
-    NatsConnection,
-    RemoteError,
-    find_binary,
-    free_port,
-)
+from app_framework.messaging import Call, DeadlineExceededError, Message, Messenger, RemoteError
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
+from app_framework.messaging.connection import NatsConnection
+from app_framework.messaging.nats_bus import NatsBus
+from app_framework.messaging.rpc import MessengerLimits
+from app_framework.messaging.server import free_port
+from app_framework.messaging.server_binary import find_binary
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from tests.messaging.conftest import Wire

@@ -8,16 +8,8 @@ import json
 import pytest
 
 from app_framework.database import Database, ModelError
-from app_framework.olap import (
-    CatalogDefinition,
-    Cube,
-    CubeQuery,
-    Manager,
-    QueryError,
-    UnknownCubeError,
-    build_catalogs,
-    read_model,
-)
+from app_framework.olap import CatalogDefinition, Cube, CubeQuery, Manager, QueryError, UnknownCubeError, read_model
+from app_framework.olap.modeler import build_catalogs
 from app_framework.testing import GoldenFiles
 
 

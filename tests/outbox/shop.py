@@ -13,7 +13,9 @@ from pydantic import BaseModel
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from app_framework import Application, ApplicationContext, component
-from app_framework.messaging import Delivery, Messages, find_binary, free_port, message, on_message
+from app_framework.messaging import Delivery, Messages, message, on_message
+from app_framework.messaging.server import free_port
+from app_framework.messaging.server_binary import find_binary
 from app_framework.sql import transactional
 from app_framework.sql.database import read_address
 from app_framework.testing import Client, ContextRunner

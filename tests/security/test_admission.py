@@ -10,10 +10,7 @@ import pytest
 
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security import (
-    ANYONE,
     AccessRule,
-    AccessRules,
-    Credentials,
     ForbiddenError,
     PasswordHash,
     Principal,
@@ -23,8 +20,9 @@ from app_framework.security import (
     ViewerTokens,
     login_watch,
 )
+from app_framework.security.access_rules import ANYONE, AccessRules
 from app_framework.security.authorization import Authorization
-from app_framework.security.credentials import hash_token
+from app_framework.security.credentials import Credentials, hash_token
 from app_framework.security.cube_rules import CubeRule, CubeRules
 from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.password import PASSWORD_BYTES_MAX, Cost

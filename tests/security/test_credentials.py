@@ -10,16 +10,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from app_framework.security import (
-    Credentials,
-    PasswordHash,
-    Principal,
-    Token,
-    TooManyAttemptsError,
-    UnauthenticatedError,
-    User,
-)
-from app_framework.security.credentials import WORKERS
+from app_framework.security import PasswordHash, Principal, Token, TooManyAttemptsError, UnauthenticatedError, User
+from app_framework.security.credentials import WORKERS, Credentials
 from app_framework.security.password import Cost
 from app_framework.testing.virtual_time import until
 

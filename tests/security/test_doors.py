@@ -7,18 +7,8 @@ import asyncio
 import pytest
 from hypothesis import given, strategies as st
 
-from app_framework.security import (
-    ANYONE,
-    AccessRule,
-    AccessRules,
-    Authenticator,
-    Authorization,
-    ForbiddenError,
-    Principal,
-    Role,
-    actuator_rules,
-)
-from app_framework.security.access_rules import READS, WEBSOCKET
+from app_framework.security import AccessRule, Authenticator, Authorization, ForbiddenError, Principal, Role
+from app_framework.security.access_rules import ANYONE, READS, WEBSOCKET, AccessRules, actuator_rules
 from app_framework.security.errors import ROLELESS
 
 pytestmark = pytest.mark.slow

@@ -14,9 +14,9 @@ from app_framework.cluster.errors import UntrustedNodeError
 from app_framework.cluster.membership.peers import HttpPeers
 from app_framework.messaging.direct import DirectStreams, download_directly
 from app_framework.messaging.errors import StreamBrokenError
-from app_framework.security import ClusterSecret
 from app_framework.security.errors import TlsFileError
 from app_framework.security.node_certificate import NodeCertificate, check_company_files
+from app_framework.security.secret import ClusterSecret
 from app_framework.security.tls import TlsFiles
 from tests.certificates import Certificates
 

@@ -6,8 +6,10 @@ import logging
 
 import pytest
 
-from app_framework.security import AccessRules, Authenticator, Credentials, PasswordHash
+from app_framework.security import Authenticator, PasswordHash
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
+from app_framework.security.credentials import Credentials
 from app_framework.security.password import QUICK
 from app_framework.testing import ContextRunner
 

@@ -16,8 +16,8 @@ from websockets.sync.client import connect
 from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.security import AccessRules, Role
-from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security import Role
+from app_framework.security.access_rules import WEBSOCKET, AccessRules
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner

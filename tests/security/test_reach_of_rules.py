@@ -2,7 +2,8 @@
 
 import pytest
 
-from app_framework.security import ANYONE, AccessRule, AccessRules, Role
+from app_framework.security import AccessRule, Role
+from app_framework.security.access_rules import ANYONE, AccessRules
 from app_framework.security.cube_rules import CubeRule, CubeRules
 from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.lineage import CubeSources, Lineage

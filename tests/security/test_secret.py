@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given, strategies as st
 
 from app_framework.boot import ConfigProperties, SecretStr, auto_configuration, bean
-from app_framework.security import ClusterSecret, SecretTooShortError
+from app_framework.security import SecretTooShortError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
+from app_framework.security.secret import ClusterSecret
 from app_framework.testing import ContextRunner
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,8 @@ from websockets.sync.client import connect
 
 from app_framework import Application, Autowired
 from app_framework.cli.program import program
-from app_framework.security import ClusterSecret, ViewerTokens
+from app_framework.security import ViewerTokens
+from app_framework.security.secret import ClusterSecret
 from app_framework.testing import Client, ContextRunner
 from tests.olap.access.viewer_shop import ALP, connect_as, prepare
 

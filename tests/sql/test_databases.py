@@ -22,8 +22,9 @@ from app_framework import Autowired, after_commit, component
 from app_framework.boot import ApplicationContext, Metrics, Named
 from app_framework.boot.management.meters import Gauge
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql import SqlDatabase, TransactionError, transaction, transactional
+from app_framework.sql import TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
+from app_framework.sql.database import SqlDatabase
 from app_framework.sql.errors import UnreachableDatabaseError
 from app_framework.testing import AsyncClient, Client, ContextRunner, fresh_database
 from app_framework.testing.application.sql import PostgresServer

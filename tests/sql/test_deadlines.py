@@ -23,9 +23,9 @@ from starlette.middleware.base import BaseHTTPMiddleware
 from app_framework import Autowired, after_commit
 from app_framework.boot import ApplicationContext
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql import SqlDatabase, transaction
+from app_framework.sql import transaction
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.sql.database import convert_to_blocking, read_address
+from app_framework.sql.database import SqlDatabase, convert_to_blocking, read_address
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration

@@ -30,9 +30,9 @@ from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
 from app_framework.boot import ApplicationContext
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql import DatabaseSettings, SqlDatabase, TransactionError, rollback_only, transaction, transactional
+from app_framework.sql import TransactionError, rollback_only, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.sql.database import read_address
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 from app_framework.sql.errors import DiscardedChangesError
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.testing.virtual_time import until

@@ -17,15 +17,8 @@ from sqlalchemy.orm import Session
 from app_framework import after_commit
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE, RECEIVED_TIMEOUT, Deadline
 from app_framework._internal.current_user import acting_as
-from app_framework.sql import (
-    DatabaseSettings,
-    NoFreeConnectionError,
-    SqlDatabase,
-    TransactionError,
-    transaction,
-    transactional,
-)
-from app_framework.sql.database import read_address
+from app_framework.sql import NoFreeConnectionError, TransactionError, transaction, transactional
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 from app_framework.sql.own_engines import guard_own_engines
 
 pytestmark = pytest.mark.promise

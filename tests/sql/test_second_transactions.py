@@ -22,9 +22,9 @@ from app_framework import Autowired, after_commit
 from app_framework.boot import ApplicationContext
 from app_framework.boot.deferred_calls import make_deferred
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.sql import SqlDatabase, TransactionError, transaction, transactional
+from app_framework.sql import TransactionError, transaction, transactional
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.sql.database import read_address
+from app_framework.sql.database import SqlDatabase, read_address
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration

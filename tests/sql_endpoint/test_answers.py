@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.mcp import CubeTools
+from app_framework.mcp.tools import CubeTools
 from app_framework.olap import Catalog as CubeCatalog, Cube, CubeDefinition, CubeQuery, Manager, QueryError
 from app_framework.sql_endpoint import SqlError
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog

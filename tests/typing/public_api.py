@@ -22,7 +22,8 @@ from app_framework import (
     on_missing_component,
     on_property,
 )
-from app_framework.boot import Definition, FailureReport
+from app_framework.boot import FailureReport
+from app_framework.boot.graph.definition import Definition
 from app_framework.client import Answer, CellRows, Client, Following
 from app_framework.olap import CellSet, CubeQuery, Manager
 from app_framework.testing import (

@@ -19,8 +19,8 @@ from app_framework.boot import Application, ApplicationContext, Lifecycle, compo
 from app_framework.errors import FrameworkError
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
-from app_framework.web import Autowired, asgi_app
-from app_framework.web.asgi import AsgiApplication
+from app_framework.web import Autowired
+from app_framework.web.asgi import AsgiApplication, asgi_app
 
 
 class Greeter:

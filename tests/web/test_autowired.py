@@ -13,7 +13,8 @@ from starlette.responses import StreamingResponse
 
 from app_framework.boot import ConfigProperties, Field, Lazy, Named, bean, component
 from app_framework.testing import AsyncClient, Client, ContextRunner
-from app_framework.web import Autowired, WebApp, autowired_types
+from app_framework.web import Autowired, WebApp
+from app_framework.web.autowired import autowired_types
 
 pytestmark = pytest.mark.slow
 

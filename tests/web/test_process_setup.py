@@ -18,7 +18,7 @@ from app_framework import Application, Autowired, Clock
 from app_framework.boot.management.log_context import LogOwner, log_owner
 from app_framework.boot.management.logs import LoggingSystem
 from app_framework.errors import FrameworkError
-from app_framework.web import asgi_app
+from app_framework.web.asgi import asgi_app
 
 api = FastAPI()
 

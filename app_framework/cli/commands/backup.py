@@ -18,7 +18,7 @@ from app_framework.cli.output import DEBUG, OUTPUT, as_json, say, table
 from app_framework.errors import ServiceUnavailableError, did_you_mean, near_matches
 
 if TYPE_CHECKING:
-    from app_framework.backup import Backup, BackupRepository
+    from app_framework.backup.repository import Backup, BackupRepository
 
 HELP = """Back up a running node or cluster, or list its backups.
 
@@ -231,7 +231,8 @@ def open_repository(address: str | None, option: str, connection: Connection | N
         option: the option to name if there is none.
         connection: the node that names the address if the application does not; None if it must not.
     """
-    from app_framework.backup import BackupRepository, open_storage
+    from app_framework.backup.repository import BackupRepository
+    from app_framework.backup.storage import open_storage
 
     if not address:
         from app_framework.backup.properties import BackupProperties

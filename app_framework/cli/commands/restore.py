@@ -19,7 +19,7 @@ from app_framework.cli.output import DEBUG, say
 from app_framework.errors import ServiceUnavailableError, UserError, did_you_mean, near_matches
 
 if TYPE_CHECKING:
-    from app_framework.backup import BackupRepository
+    from app_framework.backup.repository import BackupRepository
 
 EXAMPLE = "Example: af restore /backups/shop --database Shop --as Shop-yesterday --at 2026-12-24T18:00"
 

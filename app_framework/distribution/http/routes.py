@@ -15,7 +15,8 @@ from pydantic import Field
 from starlette.responses import Response
 from typing_extensions import TypedDict
 
-from app_framework.distribution import DataCube, Distribution, MaskReport, NotDistributedError, QueryCube
+from app_framework.distribution import Distribution, MaskReport, NotDistributedError, QueryCube
+from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.discovery.description import without_members
 from app_framework.distribution.http.write_routes import add_writes
 from app_framework.olap import Manager

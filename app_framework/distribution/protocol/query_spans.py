@@ -13,7 +13,7 @@ from app_framework.messaging.spans import Attributes, Span, Spans
 
 if TYPE_CHECKING:
     from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
-    from app_framework.olap.partial import PartialAnswer
+    from app_framework.olap.partial.query import PartialAnswer
 
 SYSTEM = "app-framework"
 ROWS: Final = "db.response.returned_rows"

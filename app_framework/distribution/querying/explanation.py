@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from app_framework.distribution.discovery.view import View
     from app_framework.distribution.querying.routing import Members
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.partial import Split
+    from app_framework.olap.partial.plan_splitter import Split
     from app_framework.olap.query import CubeQuery
 
 MEMBERS_SHOWN_MAX = 20

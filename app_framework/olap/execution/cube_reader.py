@@ -33,8 +33,9 @@ from app_framework.olap.function_run import running_functions
 from app_framework.olap.planner.statement import Statement, write_sql
 
 if TYPE_CHECKING:
-    from app_framework.database import Database, RowStream
+    from app_framework.database import Database
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.stream import RowStream
     from app_framework.database.versions.history import DataView
     from app_framework.olap.calendars.versions import ModelVersions
     from app_framework.olap.model.cube_model import CubeModel

@@ -12,8 +12,8 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from app_framework.database import RowStream
     from app_framework.database.engine.duckdb import Cursor
+    from app_framework.database.engine.stream import RowStream
     from app_framework.database.model.model_constraint import ModelConstraint
     from app_framework.database.model.schema import TableSchema
     from app_framework.olap.calendars.membership import CalendarRoles

@@ -11,16 +11,9 @@ from typing import Any
 from app_framework._internal.current_user import CURRENT_USER
 from app_framework.boot import Lazy
 from app_framework.olap import Manager
-from app_framework.security import (
-    Authenticator,
-    Authorization,
-    Credentials,
-    ForbiddenError,
-    Principal,
-    UnauthenticatedError,
-)
+from app_framework.security import Authenticator, Authorization, ForbiddenError, Principal, UnauthenticatedError
 from app_framework.security.audit import log_session
-from app_framework.security.credentials import NO_CREDENTIALS
+from app_framework.security.credentials import NO_CREDENTIALS, Credentials
 from app_framework.security.login_watch import LoginWatch
 from app_framework.security.sessions import admit
 from app_framework.sql_endpoint.catalogue.catalog import SqlCatalog

@@ -10,7 +10,8 @@ import ssl
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeAlias
 
-from app_framework.boot import AddressBound, Events, Lifecycle
+from app_framework.boot import Events, Lifecycle
+from app_framework.boot.events import AddressBound
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.sql_endpoint import defaults
 from app_framework.sql_endpoint.errors import INTERRUPTED, TOO_MANY_CONNECTIONS, SqlError

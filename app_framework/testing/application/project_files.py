@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from app_framework.boot import ApplicationContext, Environment, RunOptions
+from app_framework.boot import ApplicationContext, Environment
 from app_framework.boot.config.environment import Setting
 from app_framework.boot.config.property_source import KeyPath, dotted, segments
 from app_framework.boot.config.shape import shape_of_models
+from app_framework.boot.run_options import RunOptions
 from app_framework.errors import UserError
 
 COPY_ATTEMPTS_MAX = 20

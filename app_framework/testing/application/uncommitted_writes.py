@@ -13,8 +13,8 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from app_framework.boot.deferred_calls import CURRENT_WORK
 
 if TYPE_CHECKING:
-    from app_framework.sql import SqlDatabase
     from app_framework.sql.copying.table_feed import SqlTableFeed
+    from app_framework.sql.database import SqlDatabase
 
 _logger = logging.getLogger("app_framework.testing.uncommitted_writes")  # the name that users configure
 _WRITE = re.compile(

@@ -20,7 +20,8 @@ from typing_extensions import override
 
 from app_framework._internal.current_user import as_application
 from app_framework._internal.files.disk import DiskReserve
-from app_framework.boot import ApplicationContext, RunOptions
+from app_framework.boot import ApplicationContext
+from app_framework.boot.run_options import RunOptions
 from app_framework.client.background_loop import BackgroundLoop
 from app_framework.cluster.backends.memory import MemoryHub
 from app_framework.cluster.membership.recovery import replace_store

@@ -16,7 +16,8 @@ import httpx
 from typing_extensions import override
 
 from app_framework._internal.current_user import as_application
-from app_framework.boot import AddressBound, ApplicationContext, Events, bean
+from app_framework.boot import ApplicationContext, Events, bean
+from app_framework.boot.events import AddressBound
 from app_framework.cluster.backends.memory import MemoryBackend
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.state.view import ClusterView
@@ -31,7 +32,7 @@ from app_framework.web.properties import ManagementServerProperties, ServerPrope
 from app_framework.web.serving.server import WebServer
 
 if TYPE_CHECKING:
-    from app_framework.boot import RunOptions
+    from app_framework.boot.run_options import RunOptions
     from app_framework.cluster.backends.memory import MemoryHub
     from app_framework.testing.clusters.settings import ClusterSettings
     from app_framework.testing.clusters.timeline import ClusterTimeline

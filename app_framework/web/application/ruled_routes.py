@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from app_framework.security import AccessRule, AccessRules
-from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security import AccessRule
+from app_framework.security.access_rules import WEBSOCKET, AccessRules
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.errors import UnmatchedRulesError
 from app_framework.security.ineffective_rules import Side, find_open_queries, find_shadowed_rules, find_uncovered_routes
@@ -24,7 +24,8 @@ from app_framework.security.unmatched_rules import (
 from app_framework.web.app import Later, Routes
 
 if TYPE_CHECKING:
-    from app_framework.boot import EndpointRegistry, Environment
+    from app_framework.boot import Environment
+    from app_framework.boot.actuator import EndpointRegistry
     from app_framework.web.application.ownership import Owners
     from app_framework.web.application.route_tree import OwnRoute
 

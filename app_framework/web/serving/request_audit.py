@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from starlette.types import Scope
 
-from app_framework.security import AccessRules, Audit, ForbiddenError, Role, UnauthenticatedError
-from app_framework.security.audit import REFUSALS
+from app_framework.security import ForbiddenError, Role, UnauthenticatedError
+from app_framework.security.access_rules import AccessRules
+from app_framework.security.audit import REFUSALS, Audit
 from app_framework.web.serving.guard import SAFE_METHODS
 from app_framework.web.serving.request_context import DISCONNECTED, RequestContext
 from app_framework.web.serving.request_log import shown_path

@@ -22,8 +22,9 @@ from typing import TYPE_CHECKING, Protocol
 from app_framework._internal import listening
 from app_framework._internal.listening import ALL_ADDRESSES
 from app_framework._internal.loopback import is_loopback
-from app_framework.boot import AddressBound, Environment, Events, Lifecycle, Ready
+from app_framework.boot import Environment, Events, Lifecycle, Ready
 from app_framework.boot.config.app_properties import AppProperties
+from app_framework.boot.events import AddressBound
 from app_framework.boot.lifecycle import SERVER_PHASE
 from app_framework.security.tls import RenewedCertificate, TlsFiles
 from app_framework.web import defaults

@@ -12,7 +12,9 @@ from typing import Any
 
 import pytest
 
-from app_framework.backup import BackupContent, BackupRepository, open_storage
+from app_framework.backup import BackupContent
+from app_framework.backup.repository import BackupRepository
+from app_framework.backup.storage import open_storage
 from app_framework.cli import backups, restored_rows  # noqa: F401 (it must not first import a patched `restore`)
 from app_framework.cli.commands import restore
 

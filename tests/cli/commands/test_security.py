@@ -12,8 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.security import ClusterSecret, Credentials, PasswordHash, Token, UnauthenticatedError
+from app_framework.security import PasswordHash, Token, UnauthenticatedError
+from app_framework.security.credentials import Credentials
 from app_framework.security.password import QUICK
+from app_framework.security.secret import ClusterSecret
 from tests.cli.conftest import Af
 from tests.olap.access.ruled_shop import EU, MODEL, RULES, opened
 

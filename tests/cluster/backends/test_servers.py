@@ -12,9 +12,9 @@ import pytest
 
 from app_framework.cluster.backends import servers
 from app_framework.cluster.backends.servers import ServerSet
-from app_framework.messaging import find_binary
 from app_framework.messaging.credentials import NatsCredentials
 from app_framework.messaging.errors import NatsServerError
+from app_framework.messaging.server_binary import find_binary
 from app_framework.messaging.server_config import NatsServerSettings
 from app_framework.testing.virtual_time import run_virtually, until
 

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from app_framework.database import (
-    BadRow,
     Condition,
     Database,
     DatabaseLimits,
@@ -28,6 +27,7 @@ from app_framework.database import (
     VersionGoneError,
 )
 from app_framework.database.engine.duckdb import Cursor
+from app_framework.database.model.changes import BadRow
 from app_framework.database.versions.history import DataView
 
 pytestmark = pytest.mark.slow

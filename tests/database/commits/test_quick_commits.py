@@ -12,19 +12,10 @@ from hypothesis import example, given, settings, strategies as st
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.values import ValueRefusedError, column_reader, value_reader
-from app_framework.database import (
-    BadRow,
-    Condition,
-    Database,
-    DatabaseLimits,
-    Delete,
-    Insert,
-    InvalidRowsError,
-    Source,
-    Table,
-)
+from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, InvalidRowsError, Source, Table
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import BranchConflictError
+from app_framework.database.model.changes import BadRow
 from tests.database.commits.keyed_rows import KEYED, rows_at
 from tests.examples import examples
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from app_framework.database import Database, DataType, ExpressionError, ExpressionParser, Table
-from app_framework.database.expressions.parser import Name, UnresolvedNameError
+from app_framework.database import Database, DataType, ExpressionError, Table
+from app_framework.database.expressions.parser import ExpressionParser, Name, UnresolvedNameError
 
 pytestmark = pytest.mark.slow
 

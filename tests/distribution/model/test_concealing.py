@@ -17,7 +17,7 @@ from app_framework.olap.errors import (
     UnknownLevelError,
     UnknownMeasureError,
 )
-from app_framework.olap.partial import PartialCell, PartialCuboid, PartialQuery
+from app_framework.olap.partial.query import PartialCell, PartialCuboid, PartialQuery
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
 pytestmark = pytest.mark.slow

@@ -14,18 +14,17 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 
-from app_framework.distribution import Concealment, FederatedModel, PublishedModel, publish_model
 from app_framework.distribution.errors import InvalidContributionError
+from app_framework.distribution.model.federated_model import FederatedModel
+from app_framework.distribution.model.model_publisher import Concealment, publish_model
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import AGGREGATIONS, Cube, CubeQuery
 from app_framework.olap.model.cube_model import CubeModel
-from app_framework.olap.partial import (
-    ApplicationPart,
-    CellMerger,
-    PartialAnswer,
-    PartialExecutor,
-    PartialQuery,
-    split,
-)
+from app_framework.olap.partial.arrangement import ApplicationPart
+from app_framework.olap.partial.cell_merger import CellMerger
+from app_framework.olap.partial.executor import PartialExecutor
+from app_framework.olap.partial.plan_splitter import split
+from app_framework.olap.partial.query import PartialAnswer, PartialQuery
 from app_framework.olap.planner.plan import plan_query
 from tests.examples import examples
 from tests.olap import generated_cube as plain

@@ -9,8 +9,11 @@ from contextlib import contextmanager
 import pytest
 
 from app_framework.database import Database, Table
-from app_framework.distribution import FederatedModel, PublishedModel, publish_model
-from app_framework.olap import Cube, CubeDefinition, CubeModel, CubeQuery, QueryError, QueryProblem
+from app_framework.distribution.model.federated_model import FederatedModel
+from app_framework.distribution.model.model_publisher import publish_model
+from app_framework.distribution.model.published_model import PublishedModel
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError, QueryProblem
+from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.planner.plan import plan_query
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import SALES, a_cube

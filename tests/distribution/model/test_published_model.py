@@ -9,8 +9,9 @@ import pytest
 
 from app_framework.database import Database, Table
 from app_framework.database.errors import ModelError
-from app_framework.distribution import Concealment, PublishedModel, publish_model
 from app_framework.distribution.errors import InvalidContributionError
+from app_framework.distribution.model.model_publisher import Concealment, publish_model
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import Cube, CubeDefinition
 from tests.distribution.published import SALES, a_cube
 

@@ -13,7 +13,9 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, Table
-from app_framework.distribution import PublishedModel, Topology, publish_model
+from app_framework.distribution.discovery.view import Topology
+from app_framework.distribution.model.model_publisher import publish_model
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.distribution.protocol.contribution import path_levels
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.partial.executor import PartialExecutor

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from app_framework.distribution import publish_model
 from app_framework.distribution.discovery.liveness import ContributionVersion
 from app_framework.distribution.discovery.required_data_cubes import CubeRecord, QueryCubeRecord, RequirementRecord
+from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.distribution.protocol.contribution import Announcement
 from app_framework.distribution.protocol.json_documents import read_json
 from app_framework.distribution.querying.row_gathering import RowsQuery

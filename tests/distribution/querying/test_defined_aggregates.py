@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from app_framework.distribution import PublishedModel
+from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import QueryError
-from app_framework.olap.partial import PartialCell, PartialCuboid, PartialQuery
+from app_framework.olap.partial.query import PartialCell, PartialCuboid, PartialQuery
 from app_framework.testing import DistributionTestHelper, QueryNode
 
 pytestmark = pytest.mark.slow

@@ -22,8 +22,7 @@ from app_framework.distribution.serving.data_cube_service import DataCubeService
 from app_framework.messaging import Call
 from app_framework.olap import Drillthrough
 from app_framework.olap.errors import QueryError
-from app_framework.olap.partial import PartialAnswer
-from app_framework.olap.partial.query import PartialQuery, PartialQueryError
+from app_framework.olap.partial.query import PartialAnswer, PartialQuery, PartialQueryError
 from app_framework.testing import DataNode, DistributionTestHelper, QueryNode
 
 pytestmark = pytest.mark.slow

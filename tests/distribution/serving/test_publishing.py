@@ -18,7 +18,7 @@ from app_framework.distribution.protocol.contribution import Contribution, DataC
 from app_framework.distribution.serving.contribution_publisher import Published, Publisher, read_published
 from app_framework.olap import Cube, CubeDefinition
 from app_framework.olap.execution.deletion import delete_where
-from app_framework.olap.partial import PartialExecutor
+from app_framework.olap.partial.executor import PartialExecutor
 from tests.examples import sample
 
 pytestmark = pytest.mark.slow

@@ -12,9 +12,11 @@ import pytest
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Table
 from app_framework.database.errors import IncompleteTableError
-from app_framework.documents import Change, ChangeVector, DocumentDatabases, change_of
+from app_framework.documents import DocumentDatabases
+from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.model.versions import Version
-from app_framework.documents.storage.database_file import ChangedDocument, Page
+from app_framework.documents.storage.database_file import Change, ChangedDocument, Page
+from app_framework.documents.storage.document import change_of
 from app_framework.documents.tasks.table_feed import DocumentSource, DocumentTableFeed
 from app_framework.olap import CubeQuery
 from app_framework.olap.cube import Cube

@@ -1,6 +1,6 @@
 """The settings of an application that uses a NATS server of the suite."""
 
-from app_framework.messaging import NatsServer
+from app_framework.messaging.server import NatsServer
 
 
 def over_nats(server: NatsServer) -> dict[str, object]:

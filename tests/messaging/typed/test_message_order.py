@@ -7,7 +7,8 @@ from random import Random
 import pytest
 
 from app_framework import Application, component
-from app_framework.messaging import Messages, NatsServer, message, on_message
+from app_framework.messaging import Messages, message, on_message
+from app_framework.messaging.server import NatsServer
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from tests.messaging.typed.nats_settings import over_nats

@@ -14,7 +14,8 @@ from pydantic import BaseModel
 from app_framework import Application, Autowired, component
 from app_framework._internal.current_user import NoUser, acting_as, identify_user
 from app_framework.client import AsyncCubes
-from app_framework.messaging import Messages, NatsServer, RemoteError, message, on_message
+from app_framework.messaging import Messages, RemoteError, message, on_message
+from app_framework.messaging.server import NatsServer
 from app_framework.messaging.typed.request_user import USER_HEADER, read_user, write_user
 from app_framework.security import Principal
 from app_framework.testing import Client, ContextRunner

@@ -20,13 +20,13 @@ from app_framework.messaging import (
     Delivery,
     Messages,
     Messenger,
-    NatsServer,
     PayloadTooLargeError,
     RemoteError,
     message,
     on_message,
 )
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
+from app_framework.messaging.server import NatsServer
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper, MessageTester
 from tests.messaging.typed.nats_settings import over_nats
 

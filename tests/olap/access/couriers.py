@@ -14,7 +14,8 @@ import yaml
 
 from app_framework import Application
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
-from app_framework.security import ClusterSecret, ViewerTokens
+from app_framework.security import ViewerTokens
+from app_framework.security.secret import ClusterSecret
 from app_framework.sql_endpoint.autoconfigure import SqlEndpointAutoConfiguration
 from app_framework.testing import ContextRunner, DistributionTestHelper
 from tests.olap.access.ruled_shop import AUTO

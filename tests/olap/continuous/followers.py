@@ -10,14 +10,9 @@ from typing import Any
 import pytest
 
 from app_framework.database import Database, DatabaseLimits, Table
-from app_framework.olap import (
-    Cube,
-    CubeDefinition,
-    CubeQuery,
-    Manager,
-    build_catalogs,
-)
+from app_framework.olap import Cube, CubeDefinition, CubeQuery, Manager
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage, Follow, FollowLimits
+from app_framework.olap.modeler import build_catalogs
 
 PATIENCE_S = 30.0
 TABLES = [

@@ -12,7 +12,8 @@ from app_framework.boot import component, on_event
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap import ModelChange
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
-from app_framework.security import AccessRules, Role
+from app_framework.security import Role
+from app_framework.security.access_rules import AccessRules
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 

@@ -14,7 +14,7 @@ from app_framework.olap import (
     CubeQuery,
     QueryError,
 )
-from app_framework.olap.partial import distributable
+from app_framework.olap.partial.plan_splitter import distributable
 from tests.olap.model.own_aggregations import cube_of, opened
 from tests.olap.partial.splitting import SplitCube
 

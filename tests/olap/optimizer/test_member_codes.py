@@ -18,7 +18,7 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.versions import snapshot
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
 from app_framework.olap.optimizer.statistics import STALE_USES_MAX
-from app_framework.olap.partial import PartialExecutor
+from app_framework.olap.partial.executor import PartialExecutor
 from app_framework.security.cube_rules import ReadablePart
 from tests.database.checkpoints import submit_checkpoint
 from tests.olap.partial.splitting import SplitCube

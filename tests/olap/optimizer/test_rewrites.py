@@ -17,7 +17,7 @@ import pytest
 from app_framework.database import Condition, Database, Delete, Insert, Source, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Rewrites
 from app_framework.olap.optimizer import statistics
-from app_framework.olap.partial import PartialExecutor
+from app_framework.olap.partial.executor import PartialExecutor
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
 from tests.olap.partial.splitting import SplitCube

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pyarrow as pa
 import pytest
 
-from app_framework.olap.partial import PartialAnswer
+from app_framework.olap.partial.query import PartialAnswer
 
 ARROW_ALIGNMENT_BYTES = 8
 

@@ -23,16 +23,16 @@ from app_framework.olap import (
     UnknownVersionError,
 )
 from app_framework.olap.optimizer.bitmaps import DistinctBitmaps
-from app_framework.olap.partial import (
+from app_framework.olap.partial.executor import PartialExecutor
+from app_framework.olap.partial.query import (
+    CHUNK_BYTES,
     PartialAnswer,
     PartialAnswerError,
     PartialCell,
     PartialCuboid,
-    PartialExecutor,
     PartialQuery,
     Restriction,
 )
-from app_framework.olap.partial.query import CHUNK_BYTES
 from app_framework.olap.query import In
 
 SALES = CubeDefinition.of(

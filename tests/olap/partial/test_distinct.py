@@ -11,8 +11,9 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database
 from app_framework.olap import CubeDefinition, CubeQuery
-from app_framework.olap.partial import KnownDictionaries, PartialAnswerError, distinct
-from app_framework.olap.partial.distinct import OwnDictionaries, aligned, bitmap_sql, marked, united
+from app_framework.olap.partial import distinct
+from app_framework.olap.partial.distinct import KnownDictionaries, OwnDictionaries, aligned, bitmap_sql, marked, united
+from app_framework.olap.partial.query import PartialAnswerError
 from tests.examples import examples
 from tests.olap.partial.splitting import split_table
 

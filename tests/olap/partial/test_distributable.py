@@ -10,7 +10,7 @@ import pytest
 from app_framework.database import Database, Table
 from app_framework.olap import AGGREGATIONS, Aggregation, CubeDefinition, Measure, build_cubes
 from app_framework.olap.model.cube_model import AggregateMeasure
-from app_framework.olap.partial import distributable
+from app_framework.olap.partial.plan_splitter import distributable
 from app_framework.testing.strategies import aggregating
 
 MODE = Aggregation(

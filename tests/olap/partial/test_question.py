@@ -10,13 +10,7 @@ from uuid import UUID
 
 import pytest
 
-from app_framework.olap.partial import (
-    PartialCell,
-    PartialCuboid,
-    PartialQuery,
-    PartialQueryError,
-    Restriction,
-)
+from app_framework.olap.partial.query import PartialCell, PartialCuboid, PartialQuery, PartialQueryError, Restriction
 from app_framework.olap.query import AtPath, Between, In, NotIn, StartsWith
 
 pytestmark = pytest.mark.slow

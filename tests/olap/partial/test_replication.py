@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from app_framework.olap.partial import Replication
+from app_framework.olap.partial.plan_splitter import Replication
 from tests.examples import examples
 from tests.olap.partial.polymorphic import Cells, Oracle, Part, world_of
 

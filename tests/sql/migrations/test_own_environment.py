@@ -17,8 +17,8 @@ import sqlalchemy as sa
 from alembic import command
 from alembic.config import Config
 
-from app_framework.sql import DatabaseSettings, MigrationError, Migrations, SqlDatabase
-from app_framework.sql.database import read_address
+from app_framework.sql import MigrationError, Migrations
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 from app_framework.testing import fresh_database
 from tests.sql.mariadb import create_database
 

@@ -23,8 +23,8 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql
 from sqlmodel import AutoString
 
-from app_framework.sql import DatabaseSettings, MigrationError, Migrations, SqlDatabase
-from app_framework.sql.database import read_address
+from app_framework.sql import MigrationError, Migrations
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 from app_framework.testing import fresh_database
 from tests.sql.migrations.projects import allow_data_loss
 

@@ -22,9 +22,9 @@ from sqlalchemy.dialects import postgresql
 from sqlalchemy.orm import registry
 from sqlmodel import Field, SQLModel
 
-from app_framework.sql import DatabaseSettings, MigrationError, Migrations, SqlDatabase
+from app_framework.sql import MigrationError, Migrations
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
-from app_framework.sql.database import read_address
+from app_framework.sql.database import DatabaseSettings, SqlDatabase, read_address
 from app_framework.sql.migrations.locks import LOCKS
 from app_framework.testing import ContextRunner, fresh_database
 from tests.sql.migrations.projects import allow_data_loss, empty as empty

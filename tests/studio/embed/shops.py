@@ -14,7 +14,8 @@ from urllib.parse import parse_qsl, urlsplit
 import httpx
 from playwright.sync_api import Page
 
-from app_framework.security import ClusterSecret, ViewerTokens
+from app_framework.security import ViewerTokens
+from app_framework.security.secret import ClusterSecret
 from app_framework.testing import ContextRunner
 from tests.olap.access.ruled_shop import AUTO
 

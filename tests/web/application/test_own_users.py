@@ -11,7 +11,8 @@ from starlette.middleware import Middleware
 from starlette.testclient import TestClient, WebSocketDenialResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from app_framework.security import AccessRules, Principal, Role
+from app_framework.security import Principal, Role
+from app_framework.security.access_rules import AccessRules
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp, requires
 from tests.web.application.own_users import (

@@ -16,7 +16,9 @@ from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
 from app_framework.boot import ApplicationContext
 from app_framework.client import AsyncCubes, AsyncTables, Cubes, DocumentStore, Tables
 from app_framework.database import Database, Insert
-from app_framework.documents import ClusterTransactions, DocumentDatabases, change_of
+from app_framework.documents import DocumentDatabases
+from app_framework.documents.storage.document import change_of
+from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.errors import TransactionError
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.request_scope.time_limits import RequestDeadline

@@ -19,8 +19,8 @@ from websockets.exceptions import ConnectionClosed
 
 from app_framework._internal.system.event_loops import run_in_new_loop
 from app_framework.boot import Events
-from app_framework.security import ClusterSecret
 from app_framework.security.node_certificate import NodeCertificate
+from app_framework.security.secret import ClusterSecret
 from app_framework.testing import ContextRunner
 from app_framework.web.serving.server import WebServer
 from app_framework.web.serving.uvicorn_server import TLS_END_S

@@ -18,7 +18,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework.boot import Application, ApplicationContext
-from app_framework.security import AccessRules
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.rule_owners import NodeRules
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp

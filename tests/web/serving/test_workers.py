@@ -25,7 +25,7 @@ from pathlib import Path
 from fastapi import APIRouter
 
 from app_framework import Application, component, scheduled
-from app_framework.web import asgi_app
+from app_framework.web.asgi import asgi_app
 
 router = APIRouter()
 
