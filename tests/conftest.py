@@ -74,7 +74,7 @@ security.QUICK = Cost(2, 8, 1)
 
 ENGINE_REUSE = {
     **dict.fromkeys(("olap", "distribution", "sql_endpoint", "verify"), True),
-    **dict.fromkeys(("database", "backup"), False),
+    **dict.fromkeys(("database", "files", "backup"), False),
 }
 """By folder. In all others and in the tests of routes, only the test tools reuse engines, as they do for users."""
 

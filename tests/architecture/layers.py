@@ -12,7 +12,7 @@ ROOTS = ("_internal", "errors")
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ROOTS,
-    ("boot", "client"),
+    ("boot", "client", "files"),
     ("security",),
     ("messaging", "web"),
     ("backup",),
@@ -32,25 +32,26 @@ DOMAIN = ("cluster", "database", "distribution", "documents", "feeds", "messagin
 MAY_IMPORT: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(ROOTS, ()),
     "boot": (),
+    "files": (),
     "security": (),
     "messaging": ("security",),
-    "database": ("backup",),
+    "database": ("backup", "files"),
     "cluster": ("messaging", "security"),
-    "olap": ("client", "database", "security"),
-    "feeds": ("database", "messaging", "olap"),
-    "inference": ("database", "olap"),
+    "olap": ("client", "database", "files", "security"),
+    "feeds": ("database", "files", "messaging", "olap"),
+    "inference": ("database", "files", "olap"),
     "storage": ("cluster",),
     "documents": ("backup", "client", "cluster", "database", "messaging", "security", "storage"),
     "tables": ("backup", "client", "cluster", "database", "documents", "messaging", "storage"),
-    "distribution": ("backup", "client", "cluster", "database", "messaging", "olap", "security"),
+    "distribution": ("backup", "client", "cluster", "database", "files", "messaging", "olap", "security"),
     "sql": ("backup", "database"),
     "outbox": ("messaging", "sql"),
     "engines": ("database", "olap", "sql"),
     "verify": ("database", "distribution", "olap", "security"),
-    "backup": (),
+    "backup": ("files",),
     "client": (),
     "web": ("security",),
-    "studio": ("database", "documents", "inference", "olap", "security", "web"),
+    "studio": ("database", "documents", "files", "inference", "olap", "security", "web"),
     "login": ("cluster", "security", "web"),
     "mcp": ("database", "olap", "security", "web"),
     "sql_endpoint": ("database", "olap", "security", "web"),
@@ -63,6 +64,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
         "distribution",
         "engines",
         "feeds",
+        "files",
         "inference",
         "mcp",
         "messaging",
@@ -81,8 +83,8 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
 HTTP_MAY_IMPORT = ("boot", "security", "web")
 """The further imports of a package's sub-package `http`, which has its routes and pages."""
 
-UPWARD = {"database.http": "olap", "backup.http": "cluster", "backup.storage": "database", "web.request_scope": "sql"}
-"""The only imports of a higher layer: for rows and filters, requests to other nodes, buckets, and own engines."""
+UPWARD = {"database.http": "olap", "backup.http": "cluster", "web.request_scope": "sql"}
+"""The only imports of a higher layer: for rows and filters, requests to other nodes, and own engines."""
 
 BUILT_ON_BOOT = (
     "messaging.typed",
@@ -119,9 +121,10 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "cluster": ("state", "store", "backends", "membership", "http"),
     "database": (
         *("bounds", "model", "expressions", "engine", "versions"),
-        *("files", "parsing", "reading", "commits", "lakes", "loading", "feeding", "streams", "http"),
+        *("commits", "lakes", "loading", "feeding", "streams", "http"),
     ),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "backup", "http"),
+    "files": ("parsing", "reading"),
     "olap": (
         *("model", "calendars", "planner", "optimizer", "execution"),
         *("builder", "access", "aggregates", "scenarios", "continuous", "partial", "http"),
@@ -130,10 +133,6 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "testing": ("simulation", "application", "cubes", "nodes", "clusters", "streams"),
 }
 """The stages of the large packages. A sub-package imports only those before it."""
-
-DECLARE_FILES = {"database.model.file_doubt", "database.model.schema", "database.model.source"}
-"""Modules that may import `database.files`, because a declared source names its files, format and settings,
-and a table has the doubts about them."""
 
 WITH_LATE_CIRCLES = ("olap", "web")
 """Packages in which modules still import each other in a circle, with one of the imports in a function."""
@@ -168,7 +167,7 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
         "database.commits.small_inserts",
         "database.engine.result_size",
         "database.feeding.new_lines",
-        "database.files.remote",
+        "files.remote",
         "database.lakes",
         "distribution.log.payloads",
         "inference.declarations",
@@ -230,8 +229,7 @@ def imports_against_the_order() -> Iterator[str]:
         order = [f"app_framework.{module.package}.{name}." for name in SUB_PACKAGES.get(module.package, ())]
         place = next((number for number, start in enumerate(order) if module.name.startswith(start)), len(order))
         for use in module.imports:
-            is_declared = module.local_name in DECLARE_FILES and ".files." in use.target
-            if use.when != "never" and use.target.startswith(tuple(order[place + 1 :])) and not is_declared:
+            if use.when != "never" and use.target.startswith(tuple(order[place + 1 :])):
                 yield f"{module.at(use.line)} imports {use.target}, which comes later in SUB_PACKAGES"
 
 
@@ -322,7 +320,7 @@ def page() -> str:
         "",
         "## Sub-packages",
         "",
-        "A sub-package imports only those before it. The declarations in `database.model` may name `database.files`.",
+        "A sub-package imports only those before it.",
         "",
         "| package | order |",
         "| --- | --- |",

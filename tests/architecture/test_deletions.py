@@ -17,7 +17,7 @@ ALWAYS = {"unlink", "rmtree", "truncate", "ftruncate", "delete_dir", "delete_dir
 OF_MODULES = {"os": {"remove", "replace", "rename", "renames"}, "shutil": {"move", "copy", "copy2", "copyfile"}}
 MOVES = {"replace", "rename"}
 WRITES = {"write_bytes", "write_text", "replace_file", "rename_over"}
-STORING = {"storage", "documents", "tables", "cluster", "backup", "feeds", "database", "_internal"}
+STORING = {"storage", "documents", "tables", "cluster", "backup", "feeds", "database", "files", "_internal"}
 """The packages with data files. There, overwriting counts, too, and so do methods that only look like moves."""
 SUSPECT = re.compile("|".join([*ALWAYS, "shutil", r"os\.re", "from os "]).encode())
 

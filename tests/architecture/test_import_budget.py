@@ -30,6 +30,7 @@ MAY_NOT_LOAD: dict[str, set[str]] = {
     "security": ENGINES | SERVERS | CLIENTS | COMMANDS,
     "messaging": ENGINES | SERVERS | CLIENTS | COMMANDS | WIRING,
     "database": ENGINES | SERVERS | CLIENTS | COMMANDS | WIRING,
+    "files": ENGINES | SERVERS | CLIENTS | COMMANDS | WIRING,
     "cluster": ENGINES | SERVERS | CLIENTS | COMMANDS | WIRING,
     "olap": ENGINES | SERVERS | CLIENTS | COMMANDS | WIRING,
     "distribution": ENGINES | SERVERS | CLIENTS | COMMANDS | WIRING,
@@ -55,7 +56,7 @@ A_START_MAY_NOT_LOAD = {
         f"{PACKAGE}.{name}"
         for name in ("backup.node", "documents.database", "documents.databases", "tables.keyed_tables")
     ),
-    *(f"{PACKAGE}.database.{name}" for name in ("reading.file_table", "parsing.prepared_file", "parsing.spreadsheet")),
+    *(f"{PACKAGE}.files.{name}" for name in ("reading.file_table", "parsing.prepared_file", "parsing.spreadsheet")),
     *(f"{PACKAGE}.web.{name}" for name in ("api_docs.openapi", "pages", "content.http_headers")),
     *(f"{PACKAGE}.{name}.http.routes" for name in ("cluster", "database", "olap")),
     f"{PACKAGE}.studio.pages",

@@ -1,4 +1,4 @@
-"""Declarations and values: data types, tables, references, sources, rows and changes.
+"""Declarations of tables, references and sources, and the changes to their rows.
 
 Start reading at `schema.py`.
 """
