@@ -14,7 +14,6 @@ import duckdb
 import pyarrow as pa
 
 from app_framework.database import Database, DatabaseLimits, Insert, Source, Table
-from app_framework.database.database import core_of
 from benchmarks.comparison import Case, Target
 from benchmarks.cube import is_same_answer
 from benchmarks.facts import Ground
@@ -63,8 +62,7 @@ class _Sales:
         changes = self._draw_changes(size)
         self._ours.create_branch("plan", follow=True).result()
         self._ours.commit([Insert("sales", changes)], branch="plan")
-        core = core_of(self._ours)
-        core.submit_commit_job(lambda _: core.writer.make_checkpoint()).result()  # it compresses the rows
+        self._ours.submit_commit_job(lambda _: self._ours.writer.make_checkpoint()).result()  # it compresses the rows
         before_s = time.process_time()
         self._ours.fast_forward("plan").result()
         spent_ms = 1000 * (time.process_time() - before_s)

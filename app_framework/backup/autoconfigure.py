@@ -31,7 +31,6 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.context import core_of
 from app_framework.boot.lifecycle import uncounted_time
 from app_framework.boot.management.availability import RESTORE
 from app_framework.boot.tasks.scheduler import TaskClaims
@@ -194,7 +193,7 @@ class BackupAutoConfiguration:
         if recovery is None:
             yield None
             return
-        if not recovery.backups and not core_of(context).assembly.definitions.providing(ClusterInstallation):
+        if not recovery.backups and not context.assembly.definitions.providing(ClusterInstallation):
             raise RecoveryError(
                 f"The backups have nothing for node {context.node_name!r}.",
                 "Give it the name of the lost node (app.name), which `af backup list ADDRESS` shows.",

@@ -29,7 +29,7 @@ from app_framework._internal.system.event_loops import create_runner, is_uvloop
 from app_framework._internal.wrong_names import explain_arguments, refuse_attribute
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.context import ApplicationContext, core_of
+from app_framework.boot.context import ApplicationContext
 from app_framework.boot.graph.scanning import read_scans
 from app_framework.boot.inspection.own_code import Home
 from app_framework.boot.management.startup import StarterLine, startup_summary
@@ -143,7 +143,7 @@ class Application:
         if (given := self.command_line) is not None:
             arguments = (*given.arguments, *arguments)
             options = {"config": given.config, "profiles": given.profiles, "manage_logging": True, **options}
-        return OpenApplication(core_of(self.context(arguments, **options)).options)
+        return OpenApplication(self.context(arguments, **options).options)
 
     @overload
     def unit(self, function: Callable[..., Awaitable[T]], /) -> Callable[..., T]: ...

@@ -12,7 +12,7 @@ from typing_extensions import override
 from app_framework._internal.files.disk import measure_with_logs
 from app_framework._internal.files.inventory import create_file_id
 from app_framework.backup.source import BackupContent, BackupSource, compare_counts
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.versions.database_copy import read_copy
 from app_framework.errors import UserError
 
@@ -33,15 +33,19 @@ class DatabaseBackups(BackupSource):
     @override
     async def write(self, name: str, position: Mapping[str, Any] | None, path: Path) -> BackupContent:
         database = self._database
-        core = core_of(self._database)
         branches = {name: branch.version for name, branch in sorted(database.branches.items())}
-        file: dict[str, object] = {"id": core.file_id or self._memory_id, "isDerived": core.is_derived}
+        file: dict[str, object] = {
+            "id": self._database.file_id or self._memory_id,
+            "isDerived": self._database.is_derived,
+        }
         state = {**file, "version": database.version, "branches": branches}
         if position == state:
             return BackupContent(state, is_incremental=True, is_empty=True)
         copy = await database.copy_to(path).wait()
-        await asyncio.to_thread(read_copy, path, memory_limit=max(VERIFY_BYTES_MIN, core.engine.memory_limit // 4))
-        file["isDerived"] = core.is_derived  # a commit may have come before the copy
+        await asyncio.to_thread(
+            read_copy, path, memory_limit=max(VERIFY_BYTES_MIN, self._database.engine.memory_limit // 4)
+        )
+        file["isDerived"] = self._database.is_derived  # a commit may have come before the copy
         facts = {"rows": copy.rows, "tables": copy.tables}
         return BackupContent({**file, "version": copy.version, "branches": copy.branches}, facts)
 

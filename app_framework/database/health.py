@@ -9,7 +9,7 @@ from pathlib import Path
 
 from app_framework._internal.files.damage import find_loss
 from app_framework.boot import Health, HealthIndicator, Metrics
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.model.schema import placement_of
 from app_framework.database.properties import TableProperties
@@ -29,10 +29,9 @@ class DatabaseHealth(HealthIndicator):
 
     def health(self) -> Health:
         """Run an empty query, and return some facts about the database."""
-        core = core_of(self._database)
-        if damage := core.engine.damage:
+        if damage := self._database.engine.damage:
             return Health.down(str(damage))
-        if core.file_id and (loss := find_loss(Path(self._database.path))):
+        if self._database.file_id and (loss := find_loss(Path(self._database.path))):
             return Health.down(f"the open file {self._database.path} {loss}. Run 'af backup' before the node stops")
         self._database.ping()
         running, capacity = self._database.load
@@ -52,7 +51,7 @@ class DatabaseHealth(HealthIndicator):
         if behind := self._database.behind:
             details["behind"] = behind
             reasons.append(f"behind their source: {', '.join(behind)}")
-        if left_out := core.sources.list_left_out(self._database.tables):
+        if left_out := self._database.sources.list_left_out(self._database.tables):
             details["leftOut"] = {gap.table: gap.count for gap in left_out}
             reasons.append(f"rows are left out of: {', '.join(gap.table for gap in left_out)}")
         if problems := [retention.problem for retention in self._retentions if retention.problem]:
@@ -64,10 +63,9 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     """Add the meters that show how a database grows, and whether its tables follow their sources."""
     sources = {name: table.source for name, table in tables.items() if table.source is not None}
     local = [name for name in database.tables if not (name in sources and sources[name].engine)]
-    core = core_of(database)
     usage = DatabaseUsage(database, local)
     metrics.before_reading("database.", partial(asyncio.to_thread, usage.measure))
-    core.time_commits(metrics.timer("database.commit", "Duration of transactions, without waiting.").record)
+    database.time_commits(metrics.timer("database.commit", "Duration of transactions, without waiting.").record)
     for name, about in (
         ("memory.used", "Memory of the engine, including cached parts of the file."),
         ("memory.max", "Memory limit of the engine."),
@@ -76,7 +74,7 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     ):
         metrics.gauge(f"database.{name}", partial(usage.sizes.get, name), about, unit="bytes")
 
-    statuses = core.sources
+    statuses = database.sources
 
     def read_age_s(table: str) -> float | None:
         return statuses.read_age_s(statuses.get(table))

@@ -20,7 +20,7 @@ from typing_extensions import override
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.database.model.retention_period import TIME_FAMILIES, count_retained_values, parse_retention_period
@@ -89,14 +89,13 @@ class Retention(BaseRetention):
         self._period = parse_retention_period(period)
         self._setting = period
         self._database = database
-        self._core = core_of(database)
-        self._clock = self._core.clock
+        self._clock = self._database.clock
         self._confirmed = confirmed
         self._source = RETENTION.format(name)
 
     @override
     async def could_spoil_start(self) -> bool:
-        if not self._core.found_version:
+        if not self._database.found_version:
             return False
         runs = await self._read_runs()  # a reload has removed those of its table
         return not runs or runs[-1].size != crc32(self._setting.encode())
@@ -115,7 +114,7 @@ class Retention(BaseRetention):
         """Delete everything before a day, and commit the receipt of the run."""
 
     async def _read_runs(self) -> list[Receipt]:
-        return await self._core.read_receipts(self._source).wait()
+        return await self._database.read_receipts(self._source).wait()
 
     async def _run_hourly(self, began: datetime) -> None:
         while True:
@@ -166,18 +165,20 @@ class RowRetention(Retention):
     @override
     async def _find_latest_day(self, today: date) -> date | None:
         rows = f"{quote(self._table)} WHERE {self._write_before(today + timedelta(days=1))}"
-        ((latest,),) = await self._core.submit_stored(f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}").wait()
+        ((latest,),) = await self._database.submit_stored(
+            f"SELECT CAST(max({self._column}) AS DATE) FROM {rows}"
+        ).wait()
         return latest if isinstance(latest, date) else None
 
     @override
     async def _delete_before(self, first: date, receipt: Receipt) -> None:
         delete = Delete(self._table, Condition(self._write_before(first)))
         boundary = write_boundary(self._table, first.isoformat())
-        commit = await self._core.submit_copy(
+        commit = await self._database.submit_copy(
             [delete], receipt=receipt, positions=boundary, timeout_s=INTERVAL_S
         ).wait()
         if count := commit.rows[0]:
-            await self._core.submit_commit_job(
+            await self._database.submit_commit_job(
                 lambda cursor: RowOrigins(cursor).record_expiry(self._table, count), INTERVAL_S
             ).wait()
             _logger.info("%s: deleted %d rows before %s (`keep`), version %d", self._name, count, first, commit.version)
@@ -206,7 +207,7 @@ class LoggedRetention(RowRetention):
 
     @override
     async def _run(self) -> datetime:
-        if self._core.log is not None and await self._core.log.is_preferred(self._table):
+        if self._database.log is not None and await self._database.log.is_preferred(self._table):
             return await super()._run()
         self.problem = ""
         return self._clock.now().astimezone(UTC)

@@ -11,8 +11,7 @@ from app_framework._internal.files.damage import describe_corruption, find_loss,
 from app_framework._internal.files.inventory import Inventory, create_file_id
 from app_framework._internal.system.terminal import quote_argument
 from app_framework.backup.source import UPGRADED
-from app_framework.database.core import DatabaseCore
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import DamagedDatabaseError, DiskFullError, EngineLostError
 from app_framework.database.location import ROLE
 
@@ -41,18 +40,17 @@ def open_listed(
                 raise
             damage = describe_corruption(error.reason)
         else:
-            core = core_of(database)
-            is_other = known is not None and not known.is_derived and known.id != core.file_id
-            if is_other and core.is_derived and not core.file_id.startswith(UPGRADED):
+            is_other = known is not None and not known.is_derived and known.id != database.file_id
+            if is_other and database.is_derived and not database.file_id.startswith(UPGRADED):
                 database.close()
                 damage = "was replaced by a new database without commits"
     if damage:
         inventory.settle_loss(ROLE, path, damage, restore, section="database", is_disposable=is_disposable)
         database = _open_with_id(open_database)
-    elif known is not None and known.id == core.file_id and not known.is_derived:
-        core.assume_written_rows()
+    elif known is not None and known.id == database.file_id and not known.is_derived:
+        database.assume_written_rows()
     try:
-        _record_origin(core_of(database), path, inventory)
+        _record_origin(database, path, inventory)
     except BaseException:
         database.close()
         raise
@@ -76,29 +74,30 @@ def quarantine_derived(path: Path, inventory: Inventory) -> None:
     _logger.info("%s has no written values, and is moved to %s", path, quarantine(path, path.parent))
 
 
-def _record_origin(core: DatabaseCore, path: Path, inventory: Inventory) -> None:
+def _record_origin(database: Database, path: Path, inventory: Inventory) -> None:
     """List the file in the inventory, and again whenever it becomes precious or stops being so."""
     recorded: bool | None = None
 
     def record() -> None:
         nonlocal recorded
-        if recorded != core.is_derived and inventory.record(ROLE, path, core.file_id, is_derived=core.is_derived):
-            recorded = core.is_derived
+        if recorded != database.is_derived and inventory.record(
+            ROLE, path, database.file_id, is_derived=database.is_derived
+        ):
+            recorded = database.is_derived
 
-    if core.file_id:
-        core.track_origin(record)
+    if database.file_id:
+        database.track_origin(record)
         with suppress(DiskFullError, EngineLostError):
-            core.submit_commit_job(core.review_origin).result()
+            database.submit_commit_job(database.review_origin).result()
         record()
 
 
 def _open_with_id(open_database: Callable[[], Database]) -> Database:
     database = open_database()
-    core = core_of(database)
-    new_id = (UPGRADED if core.found_version else "") + create_file_id()
+    new_id = (UPGRADED if database.found_version else "") + create_file_id()
     try:
         with suppress(DiskFullError, EngineLostError):  # the next start gives it one
-            core.identify_file(new_id)
+            database.identify_file(new_id)
     except BaseException:
         database.close()
         raise

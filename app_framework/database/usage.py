@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import core_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -34,7 +33,7 @@ class DatabaseUsage:
         database = self._database
         if database.path != ":memory:":
             self.sizes |= {"file.size": _read_size(database.path), "log.size": _read_size(f"{database.path}.wal")}
-        self.sizes["memory.max"] = core_of(database).engine.memory_limit
+        self.sizes["memory.max"] = database.engine.memory_limit
         self.sizes["memory.used"] = self._count("SELECT sum(memory_usage_bytes) FROM duckdb_memory()")
         for table, counted_at in self._counted_at.items():
             if database.changes(table).last > counted_at:
@@ -43,7 +42,7 @@ class DatabaseUsage:
                 self._counted_at[table] = version
 
     def _count(self, sql: str) -> int:
-        return core_of(self._database).look_up(lambda cursor: cursor.count(sql))
+        return self._database.look_up(lambda cursor: cursor.count(sql))
 
 
 def _read_size(path: str) -> int:

@@ -20,7 +20,7 @@ from typing_extensions import override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.database.model.schema import TableSchema, is_logged
 from app_framework.database.retention import INTERVAL_S, RETRY_S, BaseRetention, write_boundary
@@ -30,7 +30,7 @@ from app_framework.database.versions.row_origins import RowOrigins
 
 if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import CommitListener
-    from app_framework.database.core import DatabaseCore
+    from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
 
 _logger = logging.getLogger("app_framework.database.retention")
@@ -49,12 +49,12 @@ class RetainedValues:
     condition: Condition  # selects these rows, unless a commit has changed the answer meanwhile
 
 
-def write_counted(core: DatabaseCore, table: TableSchema, column: str) -> str:
+def write_counted(database: Database, table: TableSchema, column: str) -> str:
     """Return the condition for the rows whose values count: those up to the defaults of the cubes."""
     name = quote(column)
     anchors = [
         anchor
-        for of_cube in core.retention_anchors.values()
+        for of_cube in database.retention_anchors.values()
         for anchor in of_cube
         if anchor.applies_to(table.name, table.columns[column].type)
     ]
@@ -65,7 +65,7 @@ def find_retained(cursor: Cursor, database: Database, table: str, column: str, c
     """Return the last values of a column in master, up to the lowest default of the cubes that read the table."""
     name = quote(column)
     kind = database.tables[table].columns[column].type
-    counted = write_counted(core_of(database), database.tables[table], column)
+    counted = write_counted(database, database.tables[table], column)
     rows = cursor.rows(f"SELECT DISTINCT {name} FROM {quote(table)} WHERE {counted} ORDER BY 1 DESC LIMIT {count + 1}")
     first = rows[:count][-1][0] if rows else None
     bound = f"CAST(? AS {kind.sql})"
@@ -83,9 +83,8 @@ class ValueRetention(BaseRetention):
         self._column = column
         self._count = count
         self._database = database
-        self._core = core_of(database)
         self._is_logged = is_logged(database.tables[table])
-        self._core.note_value_retention(table, column)
+        self._database.note_value_retention(table, column)
 
     @override
     async def could_spoil_start(self) -> bool:
@@ -112,7 +111,7 @@ class ValueRetention(BaseRetention):
     async def _wait_for_change(self, listener: CommitListener) -> bool:
         """Wait for a commit to the table or to one that may have its default. Return False if the database closes."""
         while changes := await listener.wait():
-            anchors = [anchor for of_cube in self._core.retention_anchors.values() for anchor in of_cube]
+            anchors = [anchor for of_cube in self._database.retention_anchors.values() for anchor in of_cube]
             watched = {self._table}.union(*(anchor.tables for anchor in anchors if self._table in anchor.tables))
             if any(news.branch == MASTER and (news.tables is None or news.tables & watched) for news in changes):
                 return True
@@ -122,7 +121,7 @@ class ValueRetention(BaseRetention):
         """Delete once, or record why not. Return the seconds to wait before the next run."""
         began_s = loop_time_s()
         try:
-            log = self._core.log
+            log = self._database.log
             if not self._is_logged or (log is not None and await log.is_preferred(self._table)):
                 await self._delete_older()
             self.problem = ""
@@ -134,7 +133,7 @@ class ValueRetention(BaseRetention):
         find = partial(
             find_retained, database=self._database, table=self._table, column=self._column, count=self._count
         )
-        retained = await self._core.submit_job(find).wait()
+        retained = await self._database.submit_job(find).wait()
         if retained.first is None:
             return
         first = _write_value(retained.first)
@@ -144,16 +143,16 @@ class ValueRetention(BaseRetention):
         elif retained.has_older or await self._is_refilled(retained.first):
             delete = Delete(self._table, retained.condition)
             boundary = write_boundary(self._table, first)
-            commit = await self._core.submit_copy([delete], positions=boundary, timeout_s=INTERVAL_S).wait()
+            commit = await self._database.submit_copy([delete], positions=boundary, timeout_s=INTERVAL_S).wait()
             if count := commit.rows[0]:
-                await self._core.submit_commit_job(
+                await self._database.submit_commit_job(
                     lambda cursor: RowOrigins(cursor).record_expiry(self._table, count), INTERVAL_S
                 ).wait()
                 self._log_deletion(count, first, commit.version)
 
     async def _is_refilled(self, first: object) -> bool:
         """Return whether the table retains a value that it had dropped, as after a longer `keep` and another load."""
-        stored = await self._core.read_receipts(RETAINED_FROM.format(self._table)).wait()
+        stored = await self._database.read_receipts(RETAINED_FROM.format(self._table)).wait()
         if not stored:
             return False
         if isinstance(first, int):

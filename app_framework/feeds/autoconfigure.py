@@ -23,7 +23,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.graph.definition import Definitions
 from app_framework.database.autoconfigure import LoadedTables, Retentions
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import DatabaseProperties
@@ -198,7 +198,7 @@ def check_fed_tables(database: Database, messengers: Messengers | None, environm
     followed = [name for name, table in tables.items() if table.source and table.source._is_mirrored]
     read_only = {
         **dict.fromkeys(followed, "it follows its `source`. Write there"),
-        **core_of(database).writer.read_only,
+        **database.writer.read_only,
     }
     for name, declared in properties.feeds.items():
         if reason := read_only.get(declared.table):

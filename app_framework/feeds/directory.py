@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Literal, cast
 
 from app_framework._internal.tabular.row_problems import RowProblem
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
 from app_framework.database.model.changes import Commit, Insert, OnError
 from app_framework.database.model.schema import TableSchema
@@ -91,7 +91,7 @@ class DirectoryFeed:
         await recognise_renamed_feeds([self], are_all=False)
         # If files are moved, only few committed ones are left, and those are simply read again.
         if self._rules.afterwards == "keep":
-            for receipt in await core_of(self._database).read_receipts(self.name).wait():
+            for receipt in await self._database.read_receipts(self.name).wait():
                 self._done[receipt.item] = (receipt.size, receipt.changed_ns)
         self._task = asyncio.create_task(self._run(), name=f"feed {self.name}")
 
@@ -263,16 +263,16 @@ class DirectoryFeed:
 
 async def recognise_renamed_feeds(feeds: Sequence[DirectoryFeed], *, are_all: bool) -> None:
     """Give the feeds of a database the receipts of their former names. See `adopt_receipts`."""
-    core = core_of(feeds[0]._database)
+    database = feeds[0]._database
 
     def adopt(cursor: Cursor) -> None:
-        core.snapshots.prepare_ledger()
+        database.snapshots.prepare_ledger()
         locations = [
             FeedLocation(feed.name, feed.table, str(feed.folder.path.resolve()), feed.folder.pattern) for feed in feeds
         ]
         adopt_receipts(cursor, locations, are_all=are_all)
 
-    await core.submit_commit_job(adopt).wait()
+    await database.submit_commit_job(adopt).wait()
 
 
 def _describe_problems(error: InvalidRowsError | RowFormatError) -> list[Mapping[str, object]]:

@@ -32,7 +32,6 @@ from app_framework.boot import (
     on_property,
 )
 from app_framework.boot.config.app_properties import AppProperties
-from app_framework.boot.context import core_of
 from app_framework.boot.graph.definition import Definitions
 from app_framework.errors import FrameworkError, did_you_mean, near_matches
 from app_framework.messaging.bus import Bus, BusEvent
@@ -178,7 +177,7 @@ class MessagingAutoConfiguration:
         tls = certificate.files if certificate is not None else None
         direct = (
             _create_direct_streams(properties.direct, environment, address, tls)
-            if reaching and core_of(context).is_node
+            if reaching and context.is_node
             else None
         )
         headers = _HeaderExchanges(exchanges)

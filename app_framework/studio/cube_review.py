@@ -13,7 +13,7 @@ from typing_extensions import override
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot import Lifecycle
 from app_framework.boot.lifecycle import uncounted_time
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.errors import FrameworkError, UserError
 from app_framework.inference.opened.currency_guards import CurrencyColumn, find_level, guard_amounts
 from app_framework.inference.opened.questions import Question, write_questions
@@ -98,7 +98,7 @@ class CubeReview(Lifecycle):
                 else write_questions(self._list_about(stopped if self._opened else {table}))
                 for table in stopped
             }
-            core_of(self._database).sources.set_questions(texts)
+            self._database.sources.set_questions(texts)
 
     def list_questions(self, cube: str) -> list[Question]:
         """Return the questions that stop a cube."""

@@ -17,8 +17,7 @@ from uuid import UUID
 import duckdb
 
 from app_framework.database import Database, DatabaseLimits, Insert, Source, Table
-from app_framework.database.core import BACKGROUND_TIMEOUT_S
-from app_framework.database.database import core_of
+from app_framework.database.database import BACKGROUND_TIMEOUT_S
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from benchmarks.comparison import Case, Side, Target
 from benchmarks.facts import Ground
@@ -108,8 +107,7 @@ def _time_corrections(stack: ExitStack, rows: int, kind: str) -> Side:
 
     for _ in range(REPEATS):  # these begin the index, and the checkpoint waits for it
         correct()
-    core = core_of(database)
-    core.submit_commit_job(lambda _: core.writer.make_checkpoint(), BACKGROUND_TIMEOUT_S).result()
+    database.submit_commit_job(lambda _: database.writer.make_checkpoint(), BACKGROUND_TIMEOUT_S).result()
     if database.query("SELECT count(*) FROM lines") != [(rows,)]:
         raise RuntimeError("the corrections have added rows")
     return _time(correct)

@@ -9,7 +9,6 @@ import yaml
 
 from app_framework import Application
 from app_framework.database import Database
-from app_framework.database.database import core_of
 from app_framework.messaging import Messenger
 
 pytestmark = pytest.mark.slow
@@ -131,7 +130,7 @@ def test_waits_between_data_cubes_and_query_cubes_have_their_times(distribution,
     text, seconds = post(b, "/cubes/world/query", {**QUERY, "min-version": {"a": a[Database].version + 9}})
     assert ("is not known here" in text, seconds) == (True, 2), text
 
-    a.run(lambda: [core_of(a[Database]).submit_commit_job(lambda _: time.sleep(8), 600)])
+    a.run(lambda: [a[Database].submit_commit_job(lambda _: time.sleep(8), 600)])
     text, seconds = post(b, "/cubes/world/tables/own/rows", ROWS[:1])
     assert ("may or may not be stored" in text, seconds) == (True, 6), text
     distribution.advance(3)

@@ -16,7 +16,6 @@ from app_framework._internal.result_warnings import LeftOut
 from app_framework._internal.trace import current_traceparent, with_traceparent
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert, Table
-from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.distribution import DataCube, QueryCube
 from app_framework.distribution.errors import DataNodeUnavailableError
@@ -68,9 +67,7 @@ def test_results_count_documents_in_conflict_once(
     b = distribution.data_node("c", {"sales": [{"region": "Cork", "revenue": 1}]})
     c = distribution.data_node("d", {"sales": [{"region": "Kerry", "revenue": 1}]})
     for node, source, count in ((a, "Shop/Orders", 2), (b, "Shop/Orders", 2), (c, "Shop/Old", 1)):
-        core_of(node.database).sources.put(
-            "sales", SourceStatus(left_out=[(0, LeftOut("sales", source, count, count))])
-        )
+        node.database.sources.put("sales", SourceStatus(left_out=[(0, LeftOut("sales", source, count, count))]))
     assert wait(cube.query(EVERYTHING)).to_dict()["leftOut"] == {"sales": 3}
     assert wait(cube.query_arrow(EVERYTHING)).left_out == {"sales": 3}
 

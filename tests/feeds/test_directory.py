@@ -18,7 +18,6 @@ import pytest
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database, Insert
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.database import core_of
 from app_framework.feeds.autoconfigure import Feeds, FeedsAutoConfiguration
 from app_framework.feeds.folder import Folder
 from app_framework.feeds.health import FeedsHealth
@@ -328,7 +327,7 @@ def test_a_stop_waits_for_the_commit_under_way(shop: Shop) -> None:
             first = database.submit_commit([Insert("sales", held())])
             shop.put("1.csv", "id\n1\n")
             (feed,) = feeds.feeds
-            await until(lambda: core_of(database).commits.load == 2)
+            await until(lambda: database.commits.load == 2)
             stopping = asyncio.create_task(feeds.stop())
             await asyncio.sleep(0)
             assert not stopping.done()

@@ -15,7 +15,6 @@ from playwright.async_api import Route, async_playwright, expect
 from app_framework._internal.result_warnings import LeftOut
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database
-from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
@@ -79,9 +78,7 @@ def test_a_page_follows_the_death_and_the_return_of_a_node(tmp_path: Path) -> No
             async with node(network, tmp_path, "b", DATA_NODE, "south,2\n"):
                 await expect(lines).to_have_text(["\u25beTotal3", "north1", "south2"])
                 await expect(page.get_by_test_id("partial")).to_be_hidden()
-                core_of(a[Database]).sources.put(
-                    "sales", SourceStatus(left_out=[(0, LeftOut("sales", "Shop/Orders", 2, 2))])
-                )
+                a[Database].sources.put("sales", SourceStatus(left_out=[(0, LeftOut("sales", "Shop/Orders", 2, 2))]))
                 await page.goto(f"{address}#rows=region&values=revenue&where=%7B%22region%22:%22north%22%7D")
                 await expect(lines).to_have_text(["\u25beTotal1", "north1"])
                 await expect(page.get_by_test_id("partial")).to_have_text(

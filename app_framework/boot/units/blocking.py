@@ -17,7 +17,7 @@ from typing import Any, Self, TypeAlias, TypeVar, overload
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
 from app_framework._internal.current_user import acting_as, find_user
-from app_framework.boot.context import ApplicationContext, core_of
+from app_framework.boot.context import ApplicationContext
 from app_framework.boot.failure import ANALYSIS_NOTE, FailureAnalysis
 from app_framework.boot.graph.container import NodeOnlyError
 from app_framework.boot.graph.wiring import NoSuchComponentError
@@ -119,7 +119,7 @@ def run_blocking(
     context: ApplicationContext, function: UnitFunction, args: Sequence[object], kwargs: Mapping[str, object]
 ) -> Any:
     """Run a unit on the event loop of an application, and wait for it."""
-    if asyncio._get_running_loop() is core_of(context).loop:
+    if asyncio._get_running_loop() is context.loop:
         raise FrameworkError("this code runs on the application's event loop: write `await context.run(function, …)`")
     with _explaining(context, *_COMPONENT_ERRORS):
         return _unpack(_BlockingCall(context, partial(function.call, context, args, kwargs)).wait())
@@ -133,7 +133,7 @@ class _BlockingCall:
     """
 
     def __init__(self, context: ApplicationContext, unit: Callable[..., Awaitable[Any]]) -> None:
-        loop = core_of(context).loop
+        loop = context.loop
         assert loop is not None
         self._loop = loop
         self._unit = partial(unit, call_in_thread if asyncio._get_running_loop() else self._call_in_caller)

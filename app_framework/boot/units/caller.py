@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from app_framework.boot.context import ApplicationContext, core_of
+from app_framework.boot.context import ApplicationContext
 from app_framework.boot.units.blocking import OpenApplication, run_blocking
 from app_framework.boot.units.functions import WRAPPED, UnitFunction
 from app_framework.boot.units.registry import UnitRegistry
@@ -83,7 +83,7 @@ class UnitCaller:
     def _open_like_parent(self) -> OpenApplication | None:
         """In a forked process, open the application with the settings that it had before the fork."""
         if inherited := self._registry.list_contexts(with_inherited=True):
-            return OpenApplication(replace(core_of(inherited[-1]).options, process_end=None, manage_logging=False))
+            return OpenApplication(replace(inherited[-1].options, process_end=None, manage_logging=False))
         return None
 
     def _watch_forks(self) -> None:

@@ -98,7 +98,7 @@ class UnitFunction:
         values |= self._bind(context, args, {name: kwargs[name] for name in kwargs if name not in values})
         bindings = []
         for parameter in [parameter for parameter in self.injected if parameter.name not in values]:
-            if is_model(parameter.type) and not context.core.assembly.definitions.providing(parameter.type):
+            if is_model(parameter.type) and not context.assembly.definitions.providing(parameter.type):
                 values[parameter.name] = context.environment.bind(parameter.type)
             else:
                 bindings.append(await context.provide(parameter))
@@ -148,7 +148,7 @@ class UnitFunction:
             return f"`{parameter.name}: Autowired[ItsClass]`"
         hint = self._read_hint(parameter)
         wanted = read_parameter(parameter.name, hint).type
-        is_argument = is_value_type(wanted) and not context.core.assembly.definitions.providing(wanted)
+        is_argument = is_value_type(wanted) and not context.assembly.definitions.providing(wanted)
         return "" if is_argument else f"`{parameter.name}: Autowired[{type_name(hint)}]`"
 
     def _read_hint(self, parameter: inspect.Parameter) -> Any:

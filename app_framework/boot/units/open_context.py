@@ -42,7 +42,7 @@ class OpenContext(ApplicationContext):
 
     def __init__(self, launch: RunOptions) -> None:
         super().__init__(launch)
-        self.core.is_node = False
+        self.is_node = False
         self.units: set[asyncio.Task[Any]] = set()
         self._orders: asyncio.Queue[tuple[list[str], asyncio.Future[Exception | None]] | None] = asyncio.Queue()
         self._creating: set[str] = set()
@@ -52,20 +52,18 @@ class OpenContext(ApplicationContext):
     async def serve(self, opened: Callable[[], object]) -> None:
         """Create the components that are asked for until a stop is requested, and then close them."""
         self.prepare()
-        self.core.loop = asyncio.get_running_loop()
-        keep_context_in_executor(self.core.loop)
+        self.loop = asyncio.get_running_loop()
+        keep_context_in_executor(self.loop)
         try:
             self._start_logging()
-            self.core.late.define_all()
-            self.core.wiring = replace(
-                self.wiring, bindings={name: self._bind_outside(name) for name in self.definitions}
-            )
-            self.core.store = _OnDemandStore(self.wiring, self._create_now)
-            self.core.runner = self.core.create_runner(self.wiring)
+            self.late.define_all()
+            self.wiring = replace(self.wiring, bindings={name: self._bind_outside(name) for name in self.definitions})
+            self.store = _OnDemandStore(self.wiring, self._create_now)
+            self.runner = self.create_runner(self.wiring)
             for name in (*self.wiring.request_listeners, *self.wiring.order):
                 self._listen_on_demand(self.definitions[name])
             self._tasks.start(self._end_after_units(), "end of the application")
-            self.core.options.units.add(self)
+            self.options.units.add(self)
             opened()
             while (order := await self._orders.get()) is not None:
                 names, done = order
@@ -80,11 +78,11 @@ class OpenContext(ApplicationContext):
 
     async def _begin(self, wanted: Any) -> None:
         """Create the components of a type."""
-        await self._require(definition.name for definition in self.core.assembly.definitions.providing(wanted))
+        await self._require(definition.name for definition in self.assembly.definitions.providing(wanted))
 
     async def _end_after_units(self) -> None:
         await self.stop_requested()
-        self.core.options.units.remove(self)
+        self.options.units.remove(self)
         timeout_s = self.environment.bind(AppProperties).lifecycle.timeout_per_phase.total_seconds()
         for _ in ("finish", "roll back"):
             if self.units:
@@ -110,14 +108,14 @@ class OpenContext(ApplicationContext):
                 raise error
 
     async def _create(self, names: list[str]) -> None:
-        assert self.core.runner is not None
+        assert self.runner is not None
         for name in (name for name in names if not self.store.has(name)):
-            runner = self.core.create_runner(replace(self.wiring, order=(name,)))
+            runner = self.create_runner(replace(self.wiring, order=(name,)))
             try:
                 with self._in_factory(name):
                     await runner.create(self._add_undeclared_listeners)
             finally:
-                self.core.runner.adopt(runner)
+                self.runner.adopt(runner)
 
     def _create_now(self, name: str) -> None:
         """Create a component for a look-up, which cannot wait on the event loop."""
@@ -125,7 +123,7 @@ class OpenContext(ApplicationContext):
         if definition is None or definition.scope != "application" or self._is_closing:
             return
         self._refuse_node_only(name)
-        if asyncio._get_running_loop() is not self.core.loop:
+        if asyncio._get_running_loop() is not self.loop:
             self.call(self._require([name]))
         elif definition.kind not in _WITHOUT_WAITING:
             wanted = type_name(definition.provides)
@@ -174,7 +172,7 @@ class OpenContext(ApplicationContext):
         """Return the dependencies that lead from a component to one that only a node has, or nothing."""
         if name not in self._node_paths:
             marker = _read_node_only(self.definitions[name])
-            facts = ConditionContext(self.environment, self.core.assembly.definitions, self.core.options.hidden_modules)
+            facts = ConditionContext(self.environment, self.assembly.definitions, self.options.hidden_modules)
             if marker(facts).matched if isinstance(marker, Condition) else marker:
                 self._node_paths[name] = (name,)
             else:
@@ -214,7 +212,7 @@ class OpenContext(ApplicationContext):
             for requirement in method_requirements(definition, cls, attribute, marker):
                 await self.provide(requirement.parameter)
             if definition.scope == "application" and name not in self.store.absent:
-                result = self.core.methods.inject(name, attribute, marker)(event)
+                result = self.methods.inject(name, attribute, marker)(event)
                 if inspect.isawaitable(result):
                     await result
 
@@ -222,12 +220,12 @@ class OpenContext(ApplicationContext):
             with contextlib.suppress(UnresolvableHintError, InvalidListenerError):  # the wiring has the warning
                 self.events.listen(read_event_type(cls, attribute), partial(deliver, attribute, marker))
         if definition.scope != "application":
-            self.core.methods.add_request_listeners(definition)
+            self.methods.add_request_listeners(definition)
 
     def _add_undeclared_listeners(self, name: str, component: object) -> None:
         """Add the listeners of a bean whose return annotation names only a base class without any."""
         if not marked_attributes(self.definitions[name].provided_class, ListenerMarker):
-            self.core.methods.add_listeners(name, component)
+            self.methods.add_listeners(name, component)
 
 
 class _OnDemandStore(ComponentStore):

@@ -150,12 +150,10 @@ def _find_configured_server(selection: Selection) -> Path | None:
 
     Errors in other settings do not matter. These may need the name of the node, or secrets that the operator lacks.
     """
-    from app_framework.boot.context import core_of
-
     context = selection.context()
     with suppress(NotPreparedError):
         prepare(context)
-    environment = core_of(context).loaded_environment
+    environment = context.loaded_environment
     configured = environment.get("nats.binary") if environment else None
     return Path(str(configured)) if configured else None
 

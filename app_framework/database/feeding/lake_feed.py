@@ -40,7 +40,7 @@ class LakeFeed(TableFeed):
         self._position: list[str] = []
         self._files: Set[str] | None = None  # the files whose rows the table has, if new ones can be added to them
         self._changed = database.changes(table).last
-        self._at_start = self._core.sources.get(table)
+        self._at_start = self._database.sources.get(table)
 
     @property
     def is_possible(self) -> bool:
@@ -90,7 +90,7 @@ class LakeFeed(TableFeed):
         if not is_new and (self._files is not None or not can_add):
             return
         types = {name: column.type for name, column in self._database.tables[self.table].columns.items()}
-        with closing(self._core.open_file_reader().engine.cursor()) as cursor:
+        with closing(self._database.open_file_reader().engine.cursor()) as cursor:
             push_down_condition(cursor, self.table, self._source, snapshot, types)
         with library_errors(self._source):
             listed = snapshot.list_files() if can_add else {}
@@ -112,7 +112,7 @@ class LakeFeed(TableFeed):
         table = self._database.tables[self.table].of_source
         held = {name: column.type for name, column in table.columns.items()}
         with (
-            closing(self._core.open_file_reader().engine.cursor()) as cursor,
+            closing(self._database.open_file_reader().engine.cursor()) as cursor,
             streaming(cursor, self._source, snapshot, added) as rows,
         ):
             query = convert_columns(cursor, rows, held)
@@ -125,7 +125,7 @@ class LakeFeed(TableFeed):
             select = f"SELECT {names(held)} FROM ({query.sql}) WHERE {where or 'true'}"  # noqa: S608 - quoted
             changes: list[Change] = [Delete(self.table, Condition("true"))] if added is None else []
             changes.append(Insert(self.table, cursor.lazy_rows(select)))
-            commit = self._core.submit_copy(changes, receipt=snapshot.make_receipt(self.table)).result()
+            commit = self._database.submit_copy(changes, receipt=snapshot.make_receipt(self.table)).result()
         if snapshot.identity not in self._position and (new := [name for name in query.columns if name not in held]):
             _logger.warning("table %s gets its new columns at the next start: %s", self.table, ", ".join(new))
         return commit

@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from app_framework.database.database import core_of
 from app_framework.database.errors import StaleTableError
 
 if TYPE_CHECKING:
@@ -55,7 +54,7 @@ async def catch_up_sources(database: Database, tables: Iterable[str], since_s: f
 
 
 def _list_queues(database: Database, tables: Iterable[str]) -> list[RefreshQueue]:
-    return [queue for name in sorted(tables) if (queue := core_of(database).sources.get(name).refreshes)]
+    return [queue for name in sorted(tables) if (queue := database.sources.get(name).refreshes)]
 
 
 async def _await_all(queues: Iterable[RefreshQueue], timeout_s: float) -> None:

@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
 from app_framework._internal.tabular.errors import DatabaseError
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.feeding.refresh_queue import RefreshQueue
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Commit
@@ -71,11 +71,10 @@ class TableFeed(ABC):
         self.state = SourceStatus(followed)
         self._name = name
         self._database = database
-        self._core = core_of(database)
         self._tasks = BackgroundTasks(name)
         self._ready = asyncio.Event()
         self._advanced = asyncio.Event()
-        self._quiet_until_s = self._core.clock.monotonic_s() + self._quiet_start_s
+        self._quiet_until_s = self._database.clock.monotonic_s() + self._quiet_start_s
         self._failures = 0
         self._deadline: asyncio.TimerHandle | None = None
         # A reading that finds changes, or reads all rows, may take far longer than the many that find nothing.
@@ -111,7 +110,7 @@ class TableFeed(ABC):
     async def start(self) -> None:
         """Read the position of the last commit, and begin to follow the source."""
         state = self.state
-        statuses = self._core.sources
+        statuses = self._database.sources
         state.refusal = statuses.get(self.table).refusal
         statuses.put(self.table, state)
         if is_elsewhere(self._database.tables[self.table]):
@@ -120,15 +119,15 @@ class TableFeed(ABC):
             return
         self._refreshes = RefreshQueue(self.table)
         state.refreshes = self._refreshes if self._is_following else None
-        state.current_s = self._core.clock.monotonic_s()
+        state.current_s = self._database.clock.monotonic_s()
         await self._restore()
         if self._is_following:
             self._tasks.start(self._run(), "changes")
 
     async def _restore(self) -> None:
         """Restore the status of the last commit."""
-        receipts = await self._core.read_receipts(self._name).wait()
-        clock = self._core.clock
+        receipts = await self._database.read_receipts(self._name).wait()
+        clock = self._database.clock
         if not (receipts and self._continue(json.loads(receipts[-1].digest))):
             self._refuse_reads()
             return
@@ -150,7 +149,7 @@ class TableFeed(ABC):
         if self.state.refreshes:
             self.state.refreshes.close()
         self.state.refreshes = self.state.current_s = None
-        self._core.sources.set_error(self.state, "")
+        self._database.sources.set_error(self.state, "")
 
     async def wait(self, timeout_s: float) -> None:
         """Wait until the table can be read and has its status, or until the time is over."""
@@ -181,7 +180,7 @@ class TableFeed(ABC):
         if self.state.is_quiet:
             self._end_quiet()
             self._set_deadline(self._stall_timeout_s)
-        clock = self._core.clock
+        clock = self._database.clock
         self._began_s, commits, self._reads_all = clock.monotonic_s(), self.state.commits, False
         yield
         self._durations_s[self.state.commits > commits, self._reads_all].append(clock.monotonic_s() - self._began_s)
@@ -190,7 +189,7 @@ class TableFeed(ABC):
         """Return each kind of reading with its usual time. During the first one, that is the time so far."""
         measured = dict(self._durations_s)  # the thread of another feed may call this during a reading
         usual = [(*kind, median_low(durations_s)) for kind, durations_s in measured.items() if durations_s]
-        return usual or [(True, self._reads_all, self._core.clock.monotonic_s() - self._began_s)]
+        return usual or [(True, self._reads_all, self._database.clock.monotonic_s() - self._began_s)]
 
     @property
     def _stall_timeout_s(self) -> float:
@@ -200,7 +199,7 @@ class TableFeed(ABC):
         """Record that the source has responded, and why the table may lack changes anyway; empty if it is current."""
         self._failures = 0
         if not error:
-            self.state.current_s = self._core.clock.monotonic_s()
+            self.state.current_s = self._database.clock.monotonic_s()
             self.state.is_quiet = self.state.is_complete and (self._is_pushed or not self._is_following)
             self._set_deadline(None if self.state.is_quiet else self._stall_timeout_s)
         self._set_error(error)
@@ -213,7 +212,7 @@ class TableFeed(ABC):
         elif self._failures > self._failures_tolerated:
             if str(error) != self.state.error:
                 self._set_error(str(error))
-            if not self._is_logged and self._core.clock.monotonic_s() >= self._quiet_until_s:
+            if not self._is_logged and self._database.clock.monotonic_s() >= self._quiet_until_s:
                 self._is_logged = True
                 _logger.warning("table %r does not get changes of %s now: %s", self.table, self.followed, error)
 
@@ -231,10 +230,10 @@ class TableFeed(ABC):
         if error and self.state.is_quiet:
             self._end_quiet()
         self._is_logged = False
-        self._core.sources.set_error(self.state, error)
+        self._database.sources.set_error(self.state, error)
 
     def _end_quiet(self) -> None:
-        self.state.current_s, self.state.is_quiet = self._core.clock.monotonic_s(), False
+        self.state.current_s, self.state.is_quiet = self._database.clock.monotonic_s(), False
 
     def _complete(self) -> None:
         self.state.is_complete = True
@@ -258,7 +257,7 @@ class TableFeed(ABC):
 
     def _receipt(self, position: object) -> Receipt:
         """Return the receipt that stores a position with a commit. Its time tells the next start how old it is."""
-        now_ns = int(self._core.clock.now().timestamp() * 1e9)
+        now_ns = int(self._database.clock.now().timestamp() * 1e9)
         return Receipt(self._name, POSITION, json.dumps(position), changed_ns=now_ns, replaces=True)
 
     def _count(self, commit: Commit) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 
@@ -51,7 +51,7 @@ class Rehearsal:
             try:
                 for check in self.checks:
                     await asyncio.to_thread(check, database, list_uncertain(copies, self._references))
-                await core_of(database).undo_start().wait()
+                await database.undo_start().wait()
             finally:
                 await asyncio.to_thread(database.close)
 

@@ -27,7 +27,7 @@ from app_framework.errors import UserError
 
 if TYPE_CHECKING:
     from app_framework.database.commits.replay import Replay
-    from app_framework.database.core import DatabaseCore
+    from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
 
 
@@ -57,12 +57,12 @@ class TableStep:
     forgets_boundary: bool = False  # whether the stored boundary of `keep` belongs to other rows or another period
 
 
-def read_progress(core: DatabaseCore, cursor: Cursor, table: str) -> TableProgress | None:
+def read_progress(database: Database, cursor: Cursor, table: str) -> TableProgress | None:
     """Return what the last commit has stored. Call this in a job of the writer, which waits for a running commit."""
-    core.snapshots.prepare_ledger()
+    database.snapshots.prepare_ledger()
     with cursor.transaction():
         # A start that fails gets the former positions back.
-        prepare_key_records(cursor, drops_unused=not core.writer.is_provisional)
+        prepare_key_records(cursor, drops_unused=not database.writer.is_provisional)
     position = TablePosition.read(Receipts(cursor), table)
     return None if position is None else TableProgress(position, KeyRecords(cursor, position.edition).count())
 
@@ -72,7 +72,7 @@ def list_left_out(table: str, status: SourceStatus, position: TablePosition) -> 
     return tuple((version, LeftOut(table, status.followed, count, 0)) for version, count in position.rejected)
 
 
-def commit_steps(core: DatabaseCore, cursor: Cursor, steps: Sequence[TableStep]) -> list[TableProgress]:
+def commit_steps(database: Database, cursor: Cursor, steps: Sequence[TableStep]) -> list[TableProgress]:
     """Make one commit, in a job of the writer. It has a version only if rows or warnings have changed.
 
     Raises:
@@ -82,10 +82,10 @@ def commit_steps(core: DatabaseCore, cursor: Cursor, steps: Sequence[TableStep])
     warnings = [step.status.left_out for step in steps]
 
     def apply(replay: Replay) -> list[TableProgress]:
-        return [_apply_step(core, replay, step, files) for step in steps]
+        return [_apply_step(database, replay, step, files) for step in steps]
 
     try:
-        return core.writer.replay(cursor, [step.rules.table.name for step in steps], apply)
+        return database.writer.replay(cursor, [step.rules.table.name for step in steps], apply)
     except BaseException:
         for step, left_out in zip(steps, warnings, strict=True):
             step.status.left_out = left_out
@@ -95,11 +95,11 @@ def commit_steps(core: DatabaseCore, cursor: Cursor, steps: Sequence[TableStep])
         raise
 
 
-def _apply_step(core: DatabaseCore, replay: Replay, step: TableStep, files: list[Path]) -> TableProgress:
+def _apply_step(database: Database, replay: Replay, step: TableStep, files: list[Path]) -> TableProgress:
     table = step.rules.table
     receipts = Receipts(replay.cursor)
     records = KeyRecords(replay.cursor, step.position.edition)
-    if references := find_unique_references(table, core.writer.references):
+    if references := find_unique_references(table, database.writer.references):
         raise UserError(f"`{references[0]}` needs unique values in other columns than the key of {table.name!r}")
     if step.before is None:
         replay.apply(MASTER, Delete(table.name, Condition("true")))
@@ -113,16 +113,16 @@ def _apply_step(core: DatabaseCore, replay: Replay, step: TableStep, files: list
         counts = records.count()
     writer = KeyedWriter(replay, step.rules, position.key, records, counts)
     writer.apply(
-        step.changes, step.dismissals, position.retained_from, partial(_keeps_older, core, replay.cursor, step)
+        step.changes, step.dismissals, position.retained_from, partial(_keeps_older, database, replay.cursor, step)
     )
     _check_room(step, counts, writer.counts)
-    position = _publish_rejected(core, replay, step, position, writer.counts.rejected)
+    position = _publish_rejected(database, replay, step, position, writer.counts.rejected)
     version = replay.ledger.version()
     if step.before is None:
         receipts.record(position.write_receipt(table.name), [table.name], version)
     elif position != step.before.position:
         receipts.update(position.write_receipt(table.name), version)
-    file = _write_rejected(core, table.name, version, writer.rejected)
+    file = _write_rejected(database, table.name, version, writer.rejected)
     if file is not None:
         files.append(file)
     has_version = table.name in replay.master.effects
@@ -144,12 +144,12 @@ def _find_later_boundary(cursor: Cursor, step: TableStep) -> str:
     return first if is_later else ""
 
 
-def _keeps_older(core: DatabaseCore, cursor: Cursor, step: TableStep) -> bool:
+def _keeps_older(database: Database, cursor: Cursor, step: TableStep) -> bool:
     """Return whether a table has fewer values than it retains, as after a mistyped date has been withdrawn."""
     rules = step.rules
     if rules.retained_values is None:
         return False
-    rows = f"{present_rows(rules.table)} WHERE {write_counted(core, rules.table, rules.period)}"
+    rows = f"{present_rows(rules.table)} WHERE {write_counted(database, rules.table, rules.period)}"
     return cursor.count(f"SELECT count(DISTINCT {quote(rules.period)}) FROM {rows}") < rules.retained_values  # noqa: S608
 
 
@@ -163,21 +163,21 @@ def _check_room(step: TableStep, before: RecordCounts, after: RecordCounts) -> N
 
 
 def _publish_rejected(
-    core: DatabaseCore, replay: Replay, step: TableStep, position: TablePosition, count: int
+    database: Database, replay: Replay, step: TableStep, position: TablePosition, count: int
 ) -> TablePosition:
     """Give another number of rejected changes a version, and let results know it before anybody can read that."""
     table = step.rules.table
     history = list_left_out(table.name, step.status, position)
     if count != (position.rejected[-1][1] if position.rejected else 0):
         replay.exchange_rows(table, [], None)
-        readable = [*replay.ledger.retained(), *core.snapshots.retained]
-        readable += [branch.base for branch in core.snapshots.branches.values()]
+        readable = [*replay.ledger.retained(), *database.snapshots.retained]
+        readable += [branch.base for branch in database.snapshots.branches.values()]
         now = LeftOut(table.name, step.status.followed, count, 0)
         history = extend_history(history, replay.ledger.version(), now, readable)
     step.status.left_out = history
     return replace(position, rejected=tuple((version, left_out.count) for version, left_out in history))
 
 
-def _write_rejected(core: DatabaseCore, table: str, version: int, rows: Sequence[RejectedRow]) -> Path | None:
-    rejects = core.writer.rejects
+def _write_rejected(database: Database, table: str, version: int, rows: Sequence[RejectedRow]) -> Path | None:
+    rejects = database.writer.rejects
     return rejects.write(table, version, rows) if rejects and rows else None

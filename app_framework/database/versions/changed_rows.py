@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import names, quote
 from app_framework._internal.tabular.version_columns import FROM, ID, TO
-from app_framework.database.database import core_of
 from app_framework.database.versions.history import DataView, present_rows, rows_at, rows_lost
 
 if TYPE_CHECKING:
@@ -45,7 +44,7 @@ class ChangedRows:
 
     def are_known(self, table: str) -> bool:
         """Return whether the removed rows of a table are still there. A `Hold` keeps them for longer."""
-        return core_of(self.database).snapshots.holds.has_rows(table, self.since)
+        return self.database.snapshots.holds.has_rows(table, self.since)
 
     def write_added(self, table: str) -> str:
         """Return the SQL of the rows that only the view has."""

@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.changed_rows import ChangedRows
@@ -346,7 +345,7 @@ class NodeDigests:
             cursor, lambda view: read_new(view, *cached) if cached else read_all(view), query.version, query.branch
         )
         # Changes from before the start are not known, so such a version cannot be corrected.
-        if query.branch == MASTER and core_of(database).snapshots.holds.has_rows(tree.base.name, found[0]):
+        if query.branch == MASTER and database.snapshots.holds.has_rows(tree.base.name, found[0]):
             self._used.keep(query.cuboids[0], found)
         return PartialAnswer(found[0], (found[1],))
 

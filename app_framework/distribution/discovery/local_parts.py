@@ -9,7 +9,6 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from app_framework.database.database import core_of
 from app_framework.olap.access.own_rows import OwnMembers, OwnRows, track_members
 from app_framework.olap.protected_tables import tables_behind
 
@@ -31,9 +30,8 @@ class LocalParts:
 
     def read_condition(self) -> str:
         """Return a text that changes whenever the same rows may give other results or warnings."""
-        core = core_of(self.database)
         marks = [(cube.fingerprint, known.incarnation, known.behind, known.left_out) for cube, known in self.parts]
-        return f"{core.writer.opened_ms} {core.sources.condition} {marks}"
+        return f"{self.database.writer.opened_ms} {self.database.sources.condition} {marks}"
 
     def find_own_rows(self, registry: ReadableRegistry, looked_up: Collection[str]) -> OwnRows:
         """Return the rows that can affect a user's results. `looked_up` are the tables of the query cube itself."""

@@ -7,7 +7,6 @@ from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING
 
 from app_framework.client.cube_writes import BranchChange
-from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.model.schema import is_elsewhere
@@ -67,7 +66,7 @@ class BranchService:
         if change.name in self.concealed or (change.action == "delete" and change.name not in branches):
             return BranchReply(applies=False)
         if change.action == "create":
-            core_of(self.database).writer.check_new_branch(change.name, branches)
+            self.database.writer.check_new_branch(change.name, branches)
         database = self.database
         frozen = [name for name, table in database.tables.items() if name in request.frozen and not is_elsewhere(table)]
         if request.is_trial:
@@ -81,11 +80,11 @@ class BranchService:
         base = request.base
         if base is not None and changed <= base:
             base = newest  # which is retained for longer
-        created = await core_of(database).create_node_branch(change.name, base, follow=change.follow).wait()
+        created = await database.create_node_branch(change.name, base, follow=change.follow).wait()
         return BranchReply(applies=True, version=created.version)
 
     async def _delete(self, name: str) -> int:
-        is_logged = name in core_of(self.database).writer.logged_branches
+        is_logged = name in self.database.writer.logged_branches
         try:
             return (await self.database.delete_branch(name).wait()).version
         except NoSuchBranchError:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.commits.staging import BATCH, ROW, try_insert
-from app_framework.database.database import core_of
 from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.schema import is_logged
@@ -72,7 +71,7 @@ class TableService:
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
         is_tried = write.branch == MASTER and write.step == "try"  # so that no other node commits it
         if is_tried or (write.step in ("try", "commit") and is_logged(self.database.tables[write.table])):
-            core_of(self.database).writer.check_writable([write.table], write.branch)
+            self.database.writer.check_writable([write.table], write.branch)
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
         except InvalidRowsError as error:
@@ -86,15 +85,14 @@ class TableService:
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
-        core = core_of(self.database)
-        submit = core.submit_copy if is_copied else partial(core.submit_write, is_sent_to_all=True)
+        submit = self.database.submit_copy if is_copied else partial(self.database.submit_write, is_sent_to_all=True)
         timeout_s = min(timeout_s, self.database.limits.commit_timeout_s)
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")
             change = await run_off_loop(lambda: stack.enter_context(read_change(self.database, write)), if_long=is_long)
             key = await run_off_loop(write.identify, if_long=is_long)
             commit = await submit([change], branch=write.branch, timeout_s=timeout_s, key=key).wait()
-        core.note_cube_write(write.table, write.branch)
+        self.database.note_cube_write(write.table, write.branch)
         return WriteReply(commit.rows[0], commit.version)
 
     async def _try(self, write: TableWrite, timeout_s: float) -> WriteReply:

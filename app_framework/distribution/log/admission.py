@@ -10,7 +10,6 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.database import core_of
 from app_framework.database.loading.written_values import write_option
 from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.log.former_log import FormerLog, seal_log
@@ -78,7 +77,7 @@ class Admission:
             name for name, table in copy.tables.items() if (placed := whole_copy_of(table)) and placed.is_newly_logged
         }
         self.unverified = set(self._returned)
-        self._given_up = {name.casefold() for name in core_of(copy.database).discarded}
+        self._given_up = {name.casefold() for name in copy.database.discarded}
         # The decisions of this start hold until a table fits the log once, so that they never undo later changes.
         self._undecided = {*copy.tables}
         self._to_remove = self._given_up - copy.declared.keys()

@@ -11,7 +11,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
-from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError
 from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.feeding.table_feed import TableFeed
@@ -275,7 +274,7 @@ class ClusterLog:
             raise ServiceUnavailableError("it has no current copy of these tables")
         database = self.copy.database
         found = database.branches.get(branch)
-        return core_of(database).report(found).version if found else database.version
+        return database.report(found).version if found else database.version
 
     async def _append(self, request: LogRequest) -> LogReply:
         if not self.copy.tables:

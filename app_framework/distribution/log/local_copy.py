@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import core_of
 from app_framework.database.feeding.table_feed import POSITION
 from app_framework.database.model.schema import is_elsewhere, is_logged
 from app_framework.database.versions.branches import Overlay
@@ -74,12 +73,11 @@ class LocalCopy:
         self.declared = {name.casefold(): table for name, table in database.tables.items() if is_logged(table)}
         self.tables = {name: table for name, table in self.declared.items() if not is_elsewhere(table)}
         self.columns = {name: list_columns(table) for name, table in self.declared.items()}
-        self._core = core_of(database)
-        self.readings = JobQueue(self._core.submit_job)
-        self._commits = JobQueue(self._core.submit_commit_job)
+        self.readings = JobQueue(self.database.submit_job)
+        self._commits = JobQueue(self.database.submit_commit_job)
         self._is_unsure = False
-        self.state = self._core.submit_commit_job(self._read_state).result()
-        discarded = self._core.read_receipts(DISCARDED_COPY).result()
+        self.state = self.database.submit_commit_job(self._read_state).result()
+        discarded = self.database.read_receipts(DISCARDED_COPY).result()
         self.discarded = {receipt.item: receipt.digest for receipt in discarded}
 
     @property
@@ -99,7 +97,9 @@ class LocalCopy:
     def measure(self, table: str) -> int:
         """Return the size of a table's rows. This blocks the calling thread."""
         schema = self.tables[table]
-        return self._core.submit_job(lambda cursor: measure_rows(cursor, schema, quote(schema.name)), WORK_S).result()
+        return self.database.submit_job(
+            lambda cursor: measure_rows(cursor, schema, quote(schema.name)), WORK_S
+        ).result()
 
     async def read_digest(self, table: str) -> str:
         """Return a digest of a table's rows; empty without any."""
@@ -116,7 +116,7 @@ class LocalCopy:
         def export(cursor: Cursor) -> tuple[Position | None, dict[str, TableRows]]:
             position = _read_position(cursor, Position, LOG_POSITION)
             ids = {name: state.id for name, state in position.branches.items()} if position else {}
-            branches = Ledger(cursor, self._core.clock).branches()
+            branches = Ledger(cursor, self.database.clock).branches()
             overlays = {
                 id_: Overlay(cursor, branches[name], self.database.tables)
                 for name, id_ in ids.items()
@@ -130,7 +130,7 @@ class LocalCopy:
         """Return a logged branch with its token, the id of its last entry, and the tables to which it has written."""
 
         def read(cursor: Cursor) -> tuple[Branch, str, Collection[str]]:
-            branch = Ledger(cursor, self._core.clock).branch(name)
+            branch = Ledger(cursor, self.database.clock).branch(name)
             last_writes = LastWrites.read(cursor)
             written = Overlay(cursor, branch, self.database.tables).written_tables
             return last_writes.add_token(branch), last_writes.logged.get(name, ""), written
@@ -144,12 +144,12 @@ class LocalCopy:
         def commit(cursor: Cursor) -> bool:
             if self._is_unsure:  # a commit can succeed although its caller got an error
                 self.state = self._read_state(cursor)
-                self._core.writer.logged_branches = Receipts(cursor).read_logged_branches()
+                self.database.writer.logged_branches = Receipts(cursor).read_logged_branches()
                 self._is_unsure = False
             if self.state != expected:
                 return False
             self._is_unsure = True
-            self.state = self._core.writer.replay(cursor, names, lambda replay: self._replay(replay, update))
+            self.state = self.database.writer.replay(cursor, names, lambda replay: self._replay(replay, update))
             self._is_unsure = False
             return True
 
@@ -159,7 +159,7 @@ class LocalCopy:
     async def try_changes(self, tables: Collection[str], work: Callable[[Replay], T]) -> T:
         """Run a function in a transaction of the writer that is rolled back."""
         names = [self.tables[name].name for name in tables]
-        writer = self._core.writer
+        writer = self.database.writer
         return await self._commits.run(lambda cursor: writer.replay(cursor, names, work, is_trial=True))
 
     def _replay(self, replay: Replay, update: Update) -> CopyState:
@@ -190,7 +190,7 @@ class LocalCopy:
         return CopyState(position, positions, self.state.changed.difference(update.tables))
 
     def _read_state(self, cursor: Cursor) -> CopyState:
-        self._core.snapshots.prepare_ledger()
+        self.database.snapshots.prepare_ledger()
         state = CopyState(_read_position(cursor, Position, LOG_POSITION))
         for name, table in self.tables.items():
             if (position := _read_position(cursor, TablePosition, WRITTEN_LOG.format(table.name))) is None:
@@ -207,7 +207,7 @@ class LocalCopy:
             with cursor.snapshot():
                 return job(cursor)
 
-        return await self._core.submit_job(read, WORK_S).wait()
+        return await self.database.submit_job(read, WORK_S).wait()
 
 
 def _read_position(cursor: Cursor, kind: type[T], source: str) -> T | None:

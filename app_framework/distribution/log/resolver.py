@@ -17,7 +17,6 @@ from app_framework.database.commits.replay import Replay, stage_rows, store_rows
 from app_framework.database.commits.request import CheckedRows
 from app_framework.database.commits.small_inserts import apply_table_checks
 from app_framework.database.commits.staging import find_unique_references
-from app_framework.database.database import core_of
 from app_framework.database.errors import BranchConflictError, BranchExistsError, NoSuchBranchError
 from app_framework.database.model.changes import Condition, Delete, IncomingRow, Insert
 from app_framework.database.versions.approval import check_conflicts, depends_on_age, find_changes
@@ -87,7 +86,7 @@ class Resolver:
         database = self.copy.database
         if database.tables[table].checks:
             return True
-        is_constrained = branch == MASTER and core_of(database).writer.constraints.covers(table)
+        is_constrained = branch == MASTER and database.writer.constraints.covers(table)
         return is_constrained or bool(find_unique_references(database.tables[table], database.references))
 
     def resolve(self, replay: Replay, head: Head, request: LogRequest, changes: Sequence[ReadChange]) -> Resolution:
@@ -128,7 +127,7 @@ class Resolver:
         inserted = {change.table for change in changes if not isinstance(change, Delete)}
         follows = branch != MASTER and head.branches[branch].follows
         if follows:
-            core_of(self.copy.database).writer.check_followable(branch, inserted)
+            self.copy.database.writer.check_followable(branch, inserted)
         resolution = Resolution()
 
         def apply(change: ReadChange | Insert) -> int:
@@ -201,7 +200,7 @@ class Resolver:
         return True
 
     def _check_new_branch(self, replay: Replay, name: str) -> None:
-        core_of(self.copy.database).writer.check_new_branch(name, replay.ledger.branches())
+        self.copy.database.writer.check_new_branch(name, replay.ledger.branches())
         for record in self.read_records().values():
             if any(other.casefold() == name.casefold() and not found.id for other, found in record.branches.items()):
                 raise BranchExistsError(name)

@@ -16,7 +16,6 @@ from app_framework._internal.tabular.columns import Column
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Database, Table
-from app_framework.database.database import core_of
 from app_framework.database.loading.conversions import write_cast, write_loss
 from app_framework.distribution.log.payloads import pack_rows
 from app_framework.distribution.log.records import BranchState, Columns, Entry, Head, Payload, Step
@@ -101,9 +100,8 @@ class TableHistory:
         compared = {name: kind for step, _ in self.steps for name, kind in (step.deletes_by or {}).items()}
         columns = {**compared, **self.columns} or _NO_COLUMNS
         declared = Table(_SCRATCH, columns=columns, key=self.key if {*self.key} <= columns.keys() else ())
-        with Database.open(tables=[declared], limits=like.limits, inline=core_of(like).is_inline) as scratch:
+        with Database.open(tables=[declared], limits=like.limits, inline=like.is_inline) as scratch:
             table = scratch.tables[_SCRATCH]
-            core = core_of(scratch)
 
             def work(replay: Replay) -> TableRows:
                 load_master(replay, table, self.first)
@@ -115,8 +113,8 @@ class TableHistory:
                 overlays = {replay.created[name]: replay.open_overlay(name) for name in replay.ledger.branches()}
                 return export_table(replay.cursor, table, overlays, conversion.pack if conversion else pack_rows)
 
-            return core.submit_commit_job(
-                lambda cursor: core.writer.replay(cursor, [], work, is_trial=True), WORK_S
+            return scratch.submit_commit_job(
+                lambda cursor: scratch.writer.replay(cursor, [], work, is_trial=True), WORK_S
             ).result()
 
 

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, cast
 
 from typing_extensions import override
 
-from app_framework.database.database import core_of
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import Table
@@ -78,7 +77,7 @@ class PlacedCube(QueryCube):
     @override
     def _create_topology(self) -> Topology:
         gate = super()._create_topology().gate
-        writer = core_of(self.local.database).writer
+        writer = self.local.database.writer
         read_only = ChainMap(writer.unreplicated, cast("dict[str, str]", writer.read_only))
         division = Division(self.local.model)
         return Topology(replace(gate, placement=Placement(self.name, self._edition, read_only, division)))

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.cluster.node_store import NodeConsensusStore
 from app_framework.cluster.store.records import RETRY_S, change_record, follow_records
-from app_framework.database.database import core_of
 from app_framework.database.model.schema import placement_of
 from app_framework.errors import ServiceUnavailableError, UserError
 
@@ -55,7 +54,7 @@ class UnplacedTables:
     def __init__(self, node: ClusterNode, database: Database, followed: Collection[str], fed: Collection[str]) -> None:
         self.use = TableUse()
         self._node = node
-        self._core = core_of(database)
+        self._database = database
         self._followed = followed
         self._fed = fed
         self._store = NodeConsensusStore(node)
@@ -68,17 +67,16 @@ class UnplacedTables:
         self._end_listening: Callable[[], None] = lambda: None
         self._due = asyncio.Event()
         self._tasks = BackgroundTasks("unplaced tables")
-        self._core.add_cube_write_listener(self._note_write)
+        self._database.add_cube_write_listener(self._note_write)
 
     def open(self, behind_cubes: Collection[str]) -> None:
         """Begin to compare the tables of this node with those of the others."""
-        core = self._core
         others = {*self.use.exempt, *self._followed}
         self._tables = sorted(
-            name for name, table in core.tables.items() if not placement_of(table) and name not in others
+            name for name, table in self._database.tables.items() if not placement_of(table) and name not in others
         )
-        self._unsourced = {*self._tables}.intersection(behind_cubes).difference(core.file_sources, self._fed)
-        self._written |= self._unsourced & core.written  # in earlier runs, perhaps on a single node
+        self._unsourced = {*self._tables}.intersection(behind_cubes).difference(self._database.file_sources, self._fed)
+        self._written |= self._unsourced & self._database.written  # in earlier runs, perhaps on a single node
         self._end_listening = self._node.listen(self._note_view)
         self._node.warning_sources.append(self.list_warnings)
         self._note_view(self._node.view())
@@ -108,7 +106,7 @@ class UnplacedTables:
             state = f"its rows are never replicated between {names}, so only a feed can write to it"
         else:
             state = f"each of the nodes {names} has its own rows, and a write reaches only one of them"
-        hint = advise_on_table(table, self.use, self._fed, self._core.file_sources)
+        hint = advise_on_table(table, self.use, self._fed, self._database.file_sources)
         return f"Table {table!r} has no placement: {state}. {hint}."
 
     def _log_warnings(self) -> None:

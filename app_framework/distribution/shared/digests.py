@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import literal, names, quote
-from app_framework.database.database import core_of
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.parts import PART
 from app_framework.database.model.schema import is_logged
@@ -84,7 +83,7 @@ class TableDigests:
             written = tuple(sorted(name for name in view.branch.own if not is_logged(self._database.tables[name])))
             return BranchRecord(find_own_version(branch), _write_digests(found), written=written), bases
 
-        record, self._bases = core_of(self._database).snapshots.read(cursor, read, branch=name)  # it reports no version
+        record, self._bases = self._database.snapshots.read(cursor, read, branch=name)  # it reports no version
         return record
 
     def describe_base(self, name: str) -> dict[str, tuple[str, str]]:

@@ -18,7 +18,6 @@ from app_framework.boot import (
     on_missing_component,
     on_property,
 )
-from app_framework.boot.context import core_of
 from app_framework.cluster.http.autoconfigure import make_cluster_finder
 from app_framework.documents.http.section import DatabasesSection
 from app_framework.security import AccessRule, DataUse, Role
@@ -221,7 +220,7 @@ class _Feeds:
         self._found: tuple[object, Sequence[DocumentTables | TableTasks]] = None, ()
 
     def __call__(self) -> list[TableFeed]:
-        if self._found[0] is not (assembly := core_of(self._context).assembly):  # late components replace it
+        if self._found[0] is not (assembly := self._context.assembly):  # late components replace it
             self._found = assembly, self._find_owners()
         return [feed for owner in self._found[1] for feed in owner.feeds]
 

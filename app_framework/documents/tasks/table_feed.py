@@ -18,7 +18,7 @@ from app_framework._internal.concurrency.background import wait_briefly
 from app_framework._internal.result_warnings import DOCUMENTS
 from app_framework._internal.tabular.row_problems import RejectedRow
 from app_framework._internal.text.json_text import parse, write
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.feeding.misfits import Misfits, drop_unwanted_misfits, round_to_scale
 from app_framework.database.feeding.table_feed import RETRY_S, TableFeed
 from app_framework.database.model.changes import Change, Condition, Delete, IncomingRow, Insert
@@ -93,7 +93,7 @@ class FieldTableFeed(TableFeed):
         if not misfits.history:  # earlier releases have stored only the conflicts
             self.state.left_out = misfits.count_at(0, self.followed, len(self._conflicts), ()).history
         if self.state.left_out:
-            core_of(self._database).sources.announce()
+            self._database.sources.announce()
 
     async def _load_misfits(self) -> Misfits:
         self._misfits = await Misfits.load(self._database, self.table)
@@ -134,11 +134,9 @@ class FieldTableFeed(TableFeed):
         receipt = self._receipt({**position, "conflicts": sorted(conflicts), COUNTED: True}) if position else None
         self._misfits = None
         try:
-            commit = (
-                await core_of(database)
-                .submit_copy(changes, on_error="reject", receipt=receipt, record_rejects=record_rejects)
-                .wait()
-            )
+            commit = await database.submit_copy(
+                changes, on_error="reject", receipt=receipt, record_rejects=record_rejects
+            ).wait()
         except Exception:
             await self._load_misfits()
             raise
@@ -146,7 +144,7 @@ class FieldTableFeed(TableFeed):
         self._is_filtered |= not commit.repeated
         self._count(commit)
         if after.history != before.history:
-            core_of(database).sources.announce()
+            database.sources.announce()
 
     def _list_changes(self, rows: Sequence[IncomingRow], replaced: Sequence[str] | None, where: str) -> list[Change]:
         old = Condition("true" if replaced is None else "false")

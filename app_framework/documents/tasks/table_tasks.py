@@ -17,7 +17,7 @@ from pathlib import Path
 from app_framework._internal.files.disk import replace_file
 from app_framework._internal.tabular.quoting import quote
 from app_framework.cluster.store.interface import Entry
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
 from app_framework.database.model.schema import is_logged
 from app_framework.database.properties import DOCUMENT_ID
@@ -156,7 +156,7 @@ class TableTasks(TaskSource):
             if key not in wanted or wanted[key][1].id != followed.task:
                 del self._followed[key]
                 await followed.feed.stop()
-                core_of(self._database).sources.remove(followed.feed.table)
+                self._database.sources.remove(followed.feed.table)
         for key in wanted.keys() - self._followed.keys():
             database, record = wanted[key]
             target = record.definition.target

@@ -14,7 +14,7 @@ from functools import partial
 
 from app_framework._internal.backoff import backoff_delay
 from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s, wait_briefly
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.streams.stream_commit import TableStep, commit_steps
 from app_framework.feeds.streams.table_feed import StreamTableFeed
 from app_framework.messaging.jetstream.client import StreamClient, StreamError
@@ -46,7 +46,6 @@ class StreamCopy:
         self.is_found = False
         self.end: int | None = None
         self._database = database
-        self._core = core_of(database)
         self._feeds: Sequence[StreamTableFeed] = ()
         self._tasks = BackgroundTasks(f"stream {client.stream}")
         self._failures = 0
@@ -142,7 +141,7 @@ class StreamCopy:
 
     async def _check_position(self, feed: StreamTableFeed) -> None:
         if feed.is_redeclared:
-            if not (feed.table in self._core.discarded or await self._can_repeat(feed)):
+            if not (feed.table in self._database.discarded or await self._can_repeat(feed)):
                 raise StreamGapError(
                     f"the declaration of table {feed.table!r} has changed, and stream {self.client.stream} no longer"
                     " has all of its messages. Change it back, or give up its rows with `database.discard`"
@@ -180,8 +179,8 @@ class StreamCopy:
 
     async def _commit(self, steps: Mapping[StreamTableFeed, TableStep]) -> None:
         self._is_position_known = False
-        commit = partial(commit_steps, self._core, steps=[*steps.values()])
-        results = await self._core.submit_commit_job(commit).wait()
+        commit = partial(commit_steps, self._database, steps=[*steps.values()])
+        results = await self._database.submit_commit_job(commit).wait()
         for (feed, step), progress in zip(steps.items(), results, strict=True):
             feed.note_commit(step, progress)
         self._is_position_known = True

@@ -108,7 +108,7 @@ class StreamTableFeed(TableFeed):
 
     async def load(self) -> None:
         """Read the position, behind a commit whose outcome may be unknown."""
-        stored = await self._core.submit_commit_job(partial(read_progress, self._core, table=self.table)).wait()
+        stored = await self._database.submit_commit_job(partial(read_progress, self._database, table=self.table)).wait()
         if stored is not None:
             self.state.left_out = list_left_out(self.table, self.state, stored.position)
         self.stored = stored
@@ -192,7 +192,7 @@ class StreamTableFeed(TableFeed):
         if self._begins or self.stored is None:
             return []
         edition = self.stored.position.edition
-        return await self._core.submit_job(lambda cursor: KeyRecords(cursor, edition).list_rejected(limit)).wait()
+        return await self._database.submit_job(lambda cursor: KeyRecords(cursor, edition).list_rejected(limit)).wait()
 
     @override
     def report(self) -> dict[str, object]:

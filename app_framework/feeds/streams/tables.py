@@ -9,7 +9,7 @@ from functools import partial
 from typing_extensions import override
 
 from app_framework.database.autoconfigure import TableFeeds
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.feeding.table_feed import FIRST_COPY_S
 from app_framework.database.model.schema import is_elsewhere
@@ -38,7 +38,6 @@ class StreamTables(TableFeeds):
     feeds: tuple[StreamTableFeed, ...]
 
     def __init__(self, declared: Mapping[str, TableProperties], messenger: Messenger, database: Database) -> None:
-        core = core_of(database)
         self._database = database
         self._copies: dict[str, StreamCopy] = {}
         feeds = []
@@ -50,7 +49,7 @@ class StreamTables(TableFeeds):
                 self._copies[stream] = StreamCopy(StreamClient(messenger, stream), database)
             read = partial(read_rules, table=database.tables[name], declared=table, references=database.references)
             try:
-                feeds.append(StreamTableFeed(core.look_up(read), table, self._copies[stream], database))
+                feeds.append(StreamTableFeed(database.look_up(read), table, self._copies[stream], database))
             except ModelError as error:
                 problems += error.problems
         if problems:

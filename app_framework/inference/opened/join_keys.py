@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.datatype import VARCHAR, DataType
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.model.schema import Reference, Table
 from app_framework.database.versions.history import LIST_VIEWED_TABLES
 from app_framework.database.versions.version import META
@@ -56,7 +56,6 @@ class JoinKeys:
             CorrectionError: a key cannot be converted.
             ModelError: the rows do not allow one of the references.
         """
-        core = core_of(database)
         wanted = self._choose_keys(database, references, conversions)
         dropped = [reference for reference in database.references if reference not in references]
         added = [reference for reference in references if reference not in database.references]
@@ -71,10 +70,10 @@ class JoinKeys:
                 if key not in self._converted:
                     _check_convertible(database, key, is_written=key[0] in written)
                     self._convert(cursor, database, key, conversion)
-            core.add_references(cursor, added, dropped)
+            database.exchange_references(cursor, added, dropped)
 
         if added or dropped or outdated or wanted.keys() - self._converted.keys():
-            await core.submit_commit_job(exchange).wait()
+            await database.submit_commit_job(exchange).wait()
 
     def add_settings(self, table: Table, warn: Callable[[str], None]) -> Table:
         """Return a table that loads its keys as they are converted now."""
@@ -137,13 +136,13 @@ class JoinKeys:
         original = f"{META}.{quote(f'loaded {sha256(repr(key).encode()).hexdigest()}')}"
         cursor.execute(f"CREATE SCHEMA IF NOT EXISTS {META}")
         cursor.execute(f"CREATE OR REPLACE TABLE {original} AS SELECT rowid AS place, {column} AS value FROM {table}")
-        core_of(database).convert_column(cursor, *key, value)
+        database.convert_column(cursor, *key, value)
         self._converted[key] = _ConvertedKey(conversion.type, loaded, original, misfits)
 
     def _restore(self, cursor: Cursor, database: Database, key: ColumnKey) -> None:
         converted = self._converted[key]
         table, column = map(quote, key)
-        core_of(database).convert_column(cursor, *key, f"CAST(NULL AS {converted.loaded.sql})")
+        database.convert_column(cursor, *key, f"CAST(NULL AS {converted.loaded.sql})")
         cursor.execute(
             f'UPDATE {table} SET {column} = "#loaded".value FROM {converted.original} AS "#loaded"'
             f' WHERE {table}.rowid = "#loaded".place'

@@ -21,7 +21,6 @@ from app_framework.boot import (
     on_condition,
 )
 from app_framework.boot.config.errors import ConfigProblem, ConfigurationError
-from app_framework.boot.context import core_of
 from app_framework.boot.decorators import marked_attributes
 from app_framework.boot.events import Started
 from app_framework.boot.graph.definition import Definition, Definitions
@@ -74,10 +73,10 @@ class MessagesAutoConfiguration:
         self, context: ApplicationContext, messenger: Messenger | None, store: EventStore | None
     ) -> Messages:
         """The publisher of typed messages."""
-        declarations = _check(context.environment, core_of(context).assembly.definitions)
+        declarations = _check(context.environment, context.assembly.definitions)
         subjects = {declaration.kind.subject for declaration in declarations if not declaration.options.durable}
         messages = Messages(messenger, context.events, store, subjects)
-        if subjects and core_of(context).is_node:
+        if subjects and context.is_node:
             messages.held = []
         context.events.listen(Started, lambda _: _refuse_hidden_listeners(context))
         return messages

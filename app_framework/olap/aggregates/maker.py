@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import EngineError
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import core_of
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.database.versions.history import DataView
@@ -98,7 +97,7 @@ class AggregateMaker:
         database = self.database
         columns = find_used_columns(shape, tree)
         joined = build.old.joined if build.old else JoinedChanges(tree, shape.joins, columns)
-        hold = core_of(database).snapshots.holds.add(joined.tables, database.version)
+        hold = database.snapshots.holds.add(joined.tables, database.version)
         changes = count_changes(database, joined)
         elements = 0
         with database.scratch(cursor) as table:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.columns import Column
 from app_framework._internal.tabular.datatype import BIGINT, VARCHAR, DataType
-from app_framework.database.database import core_of
 from app_framework.database.expressions.parser import Expression, column_text
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
 from app_framework.database.model.parts import PART
@@ -233,10 +232,10 @@ class _CubeBuilder:
         self._check_calendars()
         self._check_aliases()
         model = self._model()
-        if core_of(self.database).widenings:
+        if self.database.widenings:
             from app_framework.olap.builder.widened_columns import check_widened_columns  # few starts widen a column
 
-            self.reader.problems += check_widened_columns(model, core_of(self.database).widenings)
+            self.reader.problems += check_widened_columns(model, self.database.widenings)
         return replace(model, keeping=self._materialization_policy(model), definition=cube)
 
     def _check_calendars(self) -> None:

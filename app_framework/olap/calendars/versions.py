@@ -12,7 +12,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
-from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError
@@ -130,7 +129,7 @@ class ModelVersions:
         if self._outside is not None:
             return self._outside.version
         changed = self._find_last_change()
-        is_present = branch == MASTER and version >= (changed or core_of(self._database).snapshots.opened)
+        is_present = branch == MASTER and version >= (changed or self._database.snapshots.opened)
         return changed if is_present else (branch, version)
 
     def _find_newest(self, branch: str) -> int:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework._internal.tabular.quoting import quote
-from app_framework.database.database import core_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.calendars.day_sets import READ, write_pairs, write_reach
@@ -215,7 +214,7 @@ class CalendarReader:
             days = compute_days(self.cursor, rows, source, partial(reader.write_table, members))
         # Under a rule, the facts also decide which rows a calendar table has.
         if days is not None and is_newest and not (source.listed and plan.tree.rule and rows.conditions):
-            hold = core_of(database).snapshots.holds.add([plan.tree.base.name], self.view.version)
+            hold = database.snapshots.holds.add([plan.tree.base.name], self.view.version)
             self._members[name] = _KnownMembers(hold, members, days)
         return days
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.errors import EngineError
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
-from app_framework.database.database import Database, core_of
+from app_framework.database.database import Database
 from app_framework.database.errors import ExpressionError, ModelProblem, QueryTimeoutError
 from app_framework.database.expressions.parser import AmbiguousNameError, Expression, Resolve, UnknownColumnNameError
 from app_framework.database.model.model_constraint import ModelConstraint
@@ -107,7 +107,7 @@ class ExpressionReader:
         if not self.checks_rows or any(self.database.tables[table].engine for table in constraint.tables):
             return
         try:
-            violations = [str(row[0]) for row in core_of(self.database).submit_stored(constraint.sql).result()]
+            violations = [str(row[0]) for row in self.database.submit_stored(constraint.sql).result()]
         except (EngineError, QueryTimeoutError) as error:
             self.add(path, "INVALID_EXPRESSION", f"the rows cannot be checked: {error}")
             return

@@ -16,7 +16,6 @@ from itertools import count
 from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.tabular.quoting import literal, names, quote
-from app_framework.database.database import core_of
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.database.versions.history import DataView, rows_since
 from app_framework.olap.optimizer.statistics import STALE_USES_MAX, Run
@@ -87,7 +86,7 @@ class ColumnTexts:
         table = column.join.table.name
         branch = view.branch
         version = branch.state.base if branch else view.version
-        if version < core_of(self._database).snapshots.opened:  # nothing is known about changes before that
+        if version < self._database.snapshots.opened:  # nothing is known about changes before that
             return None
         proof = self._prove(run, view, table, column.name)
         if proof.texts is None or version < proof.oldest:

@@ -15,7 +15,6 @@ import pyarrow as pa
 
 from app_framework._internal.tabular.datatype import BIGINT
 from app_framework._internal.tabular.errors import EngineError
-from app_framework.database.database import core_of
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.olap.aggregates.joined_changes import JoinedChanges
@@ -95,7 +94,7 @@ class MemberCounts:
         known = self._counts
         counts = None
         database.require_complete(join.table.name for join in self._tree.joins.values())
-        hold = core_of(database).snapshots.holds.add(self._joined.tables, database.version)
+        hold = database.snapshots.holds.add(self._joined.tables, database.version)
         if known is not None:
             # Reading all rows finds the cause of an error.
             with suppress(EngineError, ResultTooLargeError, WrongPathsError):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from app_framework.database.commits.commit_log import Sender
-from app_framework.database.database import core_of
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import WriteRefusedError
 from app_framework.security.changes import Author, DataChange
@@ -26,12 +25,11 @@ async def change_local_branch(
     if manager.is_distributed(cube):
         text = f"Cube {cube!r} is a data cube. Change branches through its query cube, which reaches all nodes."
         raise WriteRefusedError(text, "CONFLICT")
-    core = core_of(found.database)
     sender = Sender(author.principal, author.is_direct) if author else None
     if change.action == "delete":
-        pending = core.delete_branch(change.name, sender)
+        pending = found.database.delete_branch(change.name, sender)
     else:
-        pending = core.create_branch(change.name, None, follow=change.follow, sender=sender)
+        pending = found.database.create_branch(change.name, None, follow=change.follow, sender=sender)
     return {found.node: (await pending.wait()).version}
 
 
@@ -42,5 +40,5 @@ def describe_change(change: BranchChange, cube: str = "") -> DataChange:
 
 def describe_logging(database: Database, branch: str) -> dict[str, bool]:
     """Return the field of a response that says whether a branch is in the log; nothing for a database without one."""
-    log = core_of(database).log
+    log = database.log
     return {} if log is None else {"logged": log.may_be_logged(branch)}

@@ -16,7 +16,6 @@ from typing import Any, TypeVar, cast
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.result_warnings import LOST, ResultWarning
-from app_framework.database.database import core_of
 from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -205,7 +204,7 @@ class SideBySide(FrameworkCube):
 
     def _list_warnings(self, query: CubeQuery | None = None) -> tuple[ResultWarning, ...]:
         """Return a warning if other nodes have branches that belong into a result, and the cube lacks them."""
-        copies = core_of(self.cube.database).sources.copies if isinstance(self.cube, Cube) else None
+        copies = self.cube.database.sources.copies if isinstance(self.cube, Cube) else None
         if copies is None or not self.closed.may_list:
             return ()
         lacking = sorted(
@@ -288,7 +287,7 @@ class SideBySide(FrameworkCube):
         raise QueryTimeoutError(query.timeout_s)
 
     def _keep_versions(self) -> AbstractContextManager[None]:
-        return core_of(self.cube.database).snapshots.keeping() if isinstance(self.cube, Cube) else nullcontext()
+        return self.cube.database.snapshots.keeping() if isinstance(self.cube, Cube) else nullcontext()
 
     def _pin(self, query: CubeQuery) -> list[CubeQuery]:
         found = self._find_versions(query)

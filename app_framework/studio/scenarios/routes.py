@@ -15,7 +15,6 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework.database.database import core_of
 from app_framework.errors import UserError
 from app_framework.olap import Manager
 from app_framework.olap.errors import WriteRefusedError
@@ -103,7 +102,7 @@ def add_scenario_routes(router: APIRouter) -> None:
         access = access_of(request)
         tables = require_tables(manager, cube, access)
         database = next(iter(tables.values())).database
-        if (log := core_of(database).log) is not None:
+        if (log := database.log) is not None:
             await log.refresh_branches()
         editable = [name for name, table in tables.items() if not table.obstacle]
         counts = dict(zip(editable, await count_rows(database, editable), strict=True))

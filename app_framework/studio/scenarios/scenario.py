@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Branch, Commit, Database
-from app_framework.database.database import core_of
 from app_framework.database.errors import NoSuchBranchError, ReadOnlyTableError
 from app_framework.database.model.changes import Delete
 from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of
@@ -118,11 +117,10 @@ class Scenario:
         token = self.token
         readable = list_readable(self._manager, self._access)
         database = self._database
-        core = core_of(database)
 
         def read(cursor: Cursor) -> tuple[list[str], dict[str, list[RowChange]]]:
             with cursor.snapshot():
-                overlay = Overlay(cursor, Ledger(cursor, core.clock).branch(self._name), database.tables)
+                overlay = Overlay(cursor, Ledger(cursor, database.clock).branch(self._name), database.tables)
                 written = sorted(overlay.written_tables)
                 shown = [name for name in written if name in readable and only in (None, name)]
                 return written, {name: list_changes(cursor, overlay, database.tables[name]) for name in shown}
@@ -152,7 +150,7 @@ class Scenario:
         except UserError as error:
             return f"You may not approve it: {error}"
         try:
-            core_of(database).writer.check_writable(unlogged)
+            database.writer.check_writable(unlogged)
         except ReadOnlyTableError as error:
             return str(error)
         return ""

@@ -9,7 +9,6 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from app_framework.boot import ApplicationContext
-from app_framework.boot.context import core_of
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.typed.listeners import Listeners
 from app_framework.messaging.typed.messages import Messages, read_seconds
@@ -100,9 +99,8 @@ class MessageTester:
 
 async def _run_in(context: ApplicationContext, work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on the event loop of an application, with its context variables, as simulated nodes need."""
-    core = core_of(context)
-    assert core.loop is not None
-    return await asyncio.wrap_future(core.variables().run(asyncio.run_coroutine_threadsafe, work, core.loop))
+    assert context.loop is not None
+    return await asyncio.wrap_future(context.variables().run(asyncio.run_coroutine_threadsafe, work, context.loop))
 
 
 async def _list_waiting(context: ApplicationContext) -> list[str]:

@@ -23,7 +23,6 @@ from urllib.parse import quote
 
 from app_framework._internal.system.files import find_user_id
 from app_framework.boot import ApplicationContext
-from app_framework.boot.context import core_of
 from app_framework.boot.management.properties import SchedulingProperties
 from app_framework.errors import FrameworkError
 
@@ -208,7 +207,7 @@ class _RolledBack(ContextDecorator):
         self._blocking = blocking
 
     def __enter__(self) -> ApplicationContext:
-        if (loop := core_of(self._context).loop) is not None and asyncio._get_running_loop() is loop:
+        if (loop := self._context.loop) is not None and asyncio._get_running_loop() is loop:
             raise FrameworkError("this test runs on the application's event loop: write `async with rolled_back(…)`")
         self._context.call(self._begin())
         return self._context
@@ -224,7 +223,7 @@ class _RolledBack(ContextDecorator):
         await self._run_on_its_loop(self._end())
 
     async def _run_on_its_loop(self, work: Coroutine[Any, Any, None]) -> None:
-        is_here = asyncio.get_running_loop() is core_of(self._context).loop
+        is_here = asyncio.get_running_loop() is self._context.loop
         await (asyncio.create_task(work) if is_here else asyncio.to_thread(self._context.call, work))
 
     async def _begin(self) -> None:
@@ -263,7 +262,7 @@ class _RolledBack(ContextDecorator):
         store = self._context.store
         return [
             store.get(definition.name)
-            for definition in core_of(self._context).assembly.definitions.providing(kind)
+            for definition in self._context.assembly.definitions.providing(kind)
             if store.has(definition.name)
         ]
 

@@ -14,7 +14,6 @@ from starlette.routing import BaseRoute, Router
 from app_framework._internal.attributes import read_variables
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.config.errors import is_ignored, offer_to_ignore
-from app_framework.boot.context import core_of
 from app_framework.boot.decorators import RouterMarker, marker_of
 from app_framework.boot.graph.scanning import Scan, import_scanned
 from app_framework.boot.inspection.unreached import ROUTER_ADVICE
@@ -39,7 +38,7 @@ class ModuleObjects:
 
     def __init__(self, context: ApplicationContext) -> None:
         self._context = context
-        sources = core_of(context).options.sources
+        sources = context.options.sources
         listed = [source for source in sources if isinstance(source, ModuleType)]
         names = {module.__name__ for module in (*listed, *import_scanned(sources))}
         packages = tuple(f"{module.__name__}." for module in listed)

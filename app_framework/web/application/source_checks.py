@@ -10,7 +10,6 @@ from starlette.applications import Starlette
 from starlette.middleware import Middleware
 from starlette.routing import BaseRoute, Router
 
-from app_framework.boot.context import core_of
 from app_framework.boot.decorators import RouterMarker, marker_of
 from app_framework.boot.graph.definition import FactoryKind
 from app_framework.boot.graph.import_changes import ImportChange, list_import_changes
@@ -32,7 +31,7 @@ def check_declared(context: ApplicationContext) -> None:
     Raises:
         RouteSourcesError: if the start would fail.
     """
-    sources = core_of(context).options.sources
+    sources = context.options.sources
     definitions = [definition for definition in context.definitions.values() if any(map(definition.satisfies, _KINDS))]
     values = [definition.factory() for definition in definitions if definition.kind is FactoryKind.VALUE]
     served = select_served([*values, *list_wrappers(sources)], sources)
@@ -48,7 +47,7 @@ def list_declared_areas(context: ApplicationContext) -> set[str] | None:
     definitions = [definition for definition in context.definitions.values() if any(map(definition.satisfies, _KINDS))]
     if any(definition.kind is not FactoryKind.VALUE for definition in definitions):
         return None
-    values = [*(definition.factory() for definition in definitions), *list_wrappers(core_of(context).options.sources)]
+    values = [*(definition.factory() for definition in definitions), *list_wrappers(context.options.sources)]
     routes = [part for part in (*values, *list_parts(values)) if isinstance(part, BaseRoute)]
     return {(route.path or "")[1:].partition("/")[0] for route in iter_route_contexts(routes)}
 
@@ -65,7 +64,7 @@ def check_served(context: ApplicationContext, served: Sequence[object], bean_mod
         RouteSourcesError: with the routers or the modules.
     """
     _check_included(context, served)
-    listed = set(map(id, core_of(context).options.sources))
+    listed = set(map(id, context.options.sources))
     changes: list[ImportChange] = []
     for target in served:
         if marker_of(target, RouterMarker) is not None and id(target) not in listed:

@@ -18,7 +18,6 @@ import yaml
 from app_framework import open_cube
 from app_framework.cli.opened_state import OpenedState
 from app_framework.database import Database, Table
-from app_framework.database.database import core_of
 from app_framework.database.errors import OpenQuestionError
 from app_framework.errors import UserError
 from app_framework.inference.files.data_files import open_tables
@@ -78,12 +77,12 @@ def test_a_question_stops_a_cube_and_names_no_file_to_a_restricted_reader() -> N
     definition = CubeDefinition.of("sales", base="sales", dimensions={"Shop": ["shop"]}, measures={"n": {"count": "*"}})
     with Database.open(tables=[Table("sales", columns={"shop": "varchar"})]) as database:
         cube = Cube.of(definition, database)
-        core_of(database).sources.set_questions({"sales": "Is secret.csv a copy?"})
+        database.sources.set_questions({"sales": "Is secret.csv a copy?"})
         with pytest.raises(OpenQuestionError, match=r"secret\.csv"):
             cube.query_sync(CubeQuery(["n"]))
         with pytest.raises(OpenQuestionError, match="until an administrator answers"):
             cube.readable(ReadablePart(({"shop": ["a"]},))).query_sync(CubeQuery(["n"]))
-        core_of(database).sources.set_questions({})
+        database.sources.set_questions({})
         assert [*cube.query_sync(CubeQuery(["n"])).rows] == [(0,)]
 
 

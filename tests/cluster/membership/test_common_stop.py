@@ -7,7 +7,6 @@ import pytest
 
 from app_framework import Application
 from app_framework.boot import ApplicationContext, Stopping, bean, component, runner
-from app_framework.boot.context import core_of
 from app_framework.testing import ContextRunner
 
 WARNING = "no majority of the voting nodes can be reached"
@@ -33,7 +32,7 @@ def test_a_start_that_is_given_up_is_a_stop_too():
     @bean
     def watch(context: ApplicationContext) -> Iterator[list[bool]]:
         yield stopping
-        stopping.append(core_of(context).is_stopping)
+        stopping.append(context.is_stopping)
 
     @component
     class Failing:

@@ -18,7 +18,6 @@ from app_framework._internal.tabular.rows import Row
 from app_framework.database import Database, DatabaseLimits, Insert, ResultTooLargeError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.commits import checkpoints, compression
-from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.versions.history import DataView
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
@@ -58,7 +57,7 @@ def open_sales(file: Path, *, provisional: bool = True, memory_limit: int | None
 
 def is_small(database: Database) -> bool:
     """Look at the memory without a query, which would end the idle period. The texts alone have 16 MB."""
-    return core_of(database).look_up(lambda cursor: cursor.count(_TABLE_BYTES)) < 12_000_000
+    return database.look_up(lambda cursor: cursor.count(_TABLE_BYTES)) < 12_000_000
 
 
 def wait_until(condition: Callable[[], object], meanwhile: Callable[[], object] = lambda: time.sleep(0.02)) -> None:
@@ -69,7 +68,7 @@ def wait_until(condition: Callable[[], object], meanwhile: Callable[[], object] 
 
 
 def await_compression(database: Database, meanwhile: Callable[[], object] = lambda: time.sleep(0.02)) -> None:
-    wait_until(partial(core_of(database).compression.is_compressed, "sales"), meanwhile)
+    wait_until(partial(database.compression.is_compressed, "sales"), meanwhile)
     assert is_small(database)
 
 
@@ -123,7 +122,7 @@ def test_the_start_does_not_compress(file: Path, monkeypatch: pytest.MonkeyPatch
         for number in range(3):
             correct_row(database, number)
         assert not is_small(database)
-        assert not core_of(database).compression.is_compressed("sales")
+        assert not database.compression.is_compressed("sales")
 
 
 @pytest.mark.parametrize("commits", [1, 13])
@@ -134,7 +133,7 @@ def test_committed_rows_are_compressed(file: Path, commits: int) -> None:
         for _ in range(2):  # the second round replaces every row, like the reload of a source
             for first in range(0, ROWS, ROWS // commits):
                 database.commit([Insert("sales", rows.slice(first, ROWS // commits))])
-            wait_until(partial(core_of(database).compression.is_compressed, "sales"))
+            wait_until(partial(database.compression.is_compressed, "sales"))
             methods = (
                 "SELECT DISTINCT compression FROM pragma_storage_info('\"#sales\"') WHERE segment_type = 'VARCHAR'"
             )
@@ -170,7 +169,7 @@ def test_a_routine_checkpoint_waits_with_a_long_compression(file: Path, monkeypa
     for name, value in {"BRIEF_ROWS_MAX": 0, "LONG_QUIET_S": 600, "FIRST_QUERY_S": 600}.items():
         monkeypatch.setattr(compression, name, value)
     with open_sales(file, provisional=False) as database:
-        core_of(database).engine.stop_automatic_checkpoints()  # as the index of a large table's keys does
+        database.engine.stop_automatic_checkpoints()  # as the index of a large table's keys does
         for number in range(5):
             correct_row(database, number)
         assert not is_small(database)
@@ -187,9 +186,9 @@ def test_an_overdue_compression_begins_after_a_commit_and_not_before_it(
         correct_row(database, 0)
         monkeypatch.setattr(compression, "FIRST_QUERY_S", 0)
         database.confirm().result()
-        wait_until(lambda: core_of(database).idle_s > 2 * compression.QUIET_S)
+        wait_until(lambda: database.idle_s > 2 * compression.QUIET_S)
         monkeypatch.setattr(compression, "COMMITS_WAIT_S", 0)
-        wait_until(lambda: core_of(database).idle_s > 6 * compression.QUIET_S)  # the writer wakes after each pause
+        wait_until(lambda: database.idle_s > 6 * compression.QUIET_S)  # the writer wakes after each pause
         assert not is_small(database)
         await_compression(database, partial(correct_row, database, 0))
 
@@ -200,7 +199,7 @@ def test_a_table_without_a_source_gets_time_for_its_first_commit(file: Path, mon
     tables = [Table("sales", Source.of(parquet=file)), Table("notes", columns={"text": "text"})]
     with Database.open(tables=tables) as database:
         database.query("SELECT 1")
-        wait_until(lambda: core_of(database).idle_s > 1.5)  # the writer first wakes after a second
+        wait_until(lambda: database.idle_s > 1.5)  # the writer first wakes after a second
         database.commit([Insert("notes", [{"text": "the first"}])])
         assert not is_small(database)
         monkeypatch.setattr(compression, "LONG_QUIET_S", 0)
@@ -218,7 +217,7 @@ def test_a_request_postpones_it_before_its_rows_are_read(file: Path, monkeypatch
         assert client.post("/database/tables/sales/rows", content=b"[{", headers=headers).status_code == 400
         monkeypatch.setattr(compression, "FIRST_QUERY_S", 0)
         database.confirm().result()
-        wait_until(lambda: core_of(database).idle_s > 4 * compression.QUIET_S)
+        wait_until(lambda: database.idle_s > 4 * compression.QUIET_S)
         correct_row(database, 0)  # it would wait for a checkpoint
         assert not is_small(database)
 
@@ -322,7 +321,7 @@ def test_a_simulated_node_compresses_at_the_same_virtual_time_in_each_run(file: 
             database = node.context[Database]
             node.run(partial(database.commit, [Insert("sales", rows)]))
             for step in range(100):
-                if core_of(database).compression.is_compressed("sales"):
+                if database.compression.is_compressed("sales"):
                     return step
                 distribution.advance(0.25)
         raise AssertionError("the rows were not compressed")

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, QueryTimeoutError, Table
-from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import DiskFullError, EngineLostError
 from app_framework.database.versions.receipt import Receipt
@@ -106,7 +105,7 @@ def test_a_bad_row_refuses_only_its_own_commit(database: Database, bad: Insert) 
 def test_commits_are_not_made_again_if_the_engine_is_lost_while_it_stores_them(
     database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    writer = core_of(database).writer
+    writer = database.writer
     commit = writer.commit
 
     def lose_engine_after_group(cursor: Cursor, requests: Sequence[Any], *more: Any) -> object:

@@ -5,7 +5,6 @@ import pytest
 from app_framework.database import Database, Insert, Table
 from app_framework.database.commits.integrity import ReferenceCheck, check_rows, renew_proofs
 from app_framework.database.commits.request import CommitRequest, check_few_rows
-from app_framework.database.database import core_of
 from app_framework.database.model.schema import Reference
 from app_framework.olap import delete_where
 
@@ -21,7 +20,7 @@ def database():
 
 
 def run_job(database, job):
-    return core_of(database).submit_job(job, 60).result()
+    return database.submit_job(job, 60).result()
 
 
 def test_a_reference_needs_known_columns_of_one_type_and_forms_no_cycle(database):
@@ -84,7 +83,7 @@ def test_merged_changes_count_as_if_one_followed_the_other(database, table, dele
 def test_only_quick_commits_to_master_share_a_transaction(database):
     def can_share(change, branch="master"):
         changes = check_few_rows(database.tables, [change])
-        return core_of(database).writer.can_share(CommitRequest(changes, "refuse", branch, None, new_version=False))
+        return database.writer.can_share(CommitRequest(changes, "refuse", branch, None, new_version=False))
 
     insert = Insert("items", [{"id": 1}])
     database.commit([Insert("events", [{"id": 1}])])
@@ -106,7 +105,7 @@ def test_of_a_replay_only_the_checked_last_version_is_retained_and_announced(dat
         replay.apply("master", Insert("items", [{"id": 2}]))
         return replay.versions
 
-    writer = core_of(database).writer
+    writer = database.writer
     announced = []
     monkeypatch.setattr(writer.feed, "tell", lambda news: announced.append([item.branch for item in news]))
     _, last = replay(insert_around_a_branch)
@@ -129,4 +128,4 @@ def test_a_replay_reads_a_table_that_no_commit_has_changed_through_a_branch(data
         replay.create_branch("draft", "b", follows=False)
         return replay.cursor.rows(f"SELECT count(*) FROM {replay.select_rows('draft', database.tables['items'])}")
 
-    assert run_job(database, lambda cursor: core_of(database).writer.replay(cursor, [], count, is_trial=True)) == [(0,)]
+    assert run_job(database, lambda cursor: database.writer.replay(cursor, [], count, is_trial=True)) == [(0,)]

@@ -6,7 +6,6 @@ import pytest
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
 from app_framework.database.commits.request import CommitRequest
 from app_framework.database.commits.request_keys import KeyReusedError, RequestKey, name_request
-from app_framework.database.database import core_of
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
@@ -78,8 +77,7 @@ def test_a_key_counts_once_and_for_one_body():
     def commit(row, digest):
         key = RequestKey(name_request("ana", "k"), "orders", digest)
         request = CommitRequest([Insert("orders", [row])], "refuse", "master", None, new_version=False, key=key)
-        core = core_of(database)
-        return core.submit_job(lambda cursor: core.writer.commit(cursor, [request]), 60).result()[0]
+        return database.submit_job(lambda cursor: database.writer.commit(cursor, [request]), 60).result()[0]
 
     with open_database() as database:
         assert [commit({"city": "Paris"}, "a").repeated for _ in range(2)] == [False, True]
@@ -95,9 +93,10 @@ def test_a_constraint_still_knows_the_rows_that_a_rollback_has_brought_back():
 
     american = {"id": 3, "name": "Paris", "country": "US"}
     with open_database() as database:
-        core = core_of(database)
-        core.writer.constraints.exchange(set(), {ONE_COUNTRY})
-        core.submit_job(lambda cursor: core.writer.replay(cursor, ["cities"], move_paris, is_trial=True), 60).result()
+        database.writer.constraints.exchange(set(), {ONE_COUNTRY})
+        database.submit_job(
+            lambda cursor: database.writer.replay(cursor, ["cities"], move_paris, is_trial=True), 60
+        ).result()
         with pytest.raises(InvalidRowsError, match="A city has one country"):
             database.commit([Insert("cities", [american])])
         database.commit([Insert("cities", [ROME])])

@@ -23,7 +23,6 @@ from app_framework.database import (
     QueryTimeoutError,
     ResultTooLargeError,
 )
-from app_framework.database.database import core_of
 from app_framework.errors import ServiceUnavailableError
 
 pytestmark = pytest.mark.slow
@@ -161,7 +160,7 @@ def test_sessions_think_in_utc(database: Database) -> None:
 
 def test_a_query_that_comes_while_the_database_closes_is_refused_with_the_reason() -> None:
     database = Database.open()
-    pool = core_of(database).pool
+    pool = database.pool
     submit = pool._executor.submit
 
     def late(*arguments: Any) -> Any:
@@ -178,7 +177,7 @@ def test_a_query_that_comes_while_the_database_closes_is_refused_with_the_reason
 
 def test_closing_stops_a_thread_that_still_reads_a_source_and_frees_the_file(tmp_path: Path) -> None:
     database = Database.open(tmp_path / "shop.duckdb")
-    cursor = core_of(database).open_file_reader().engine.cursor()  # as in the thread of a feed whose task was cancelled
+    cursor = database.open_file_reader().engine.cursor()  # as in the thread of a feed whose task was cancelled
     cursor.limit_time(20)
     running = threading.Event()
 
@@ -202,7 +201,7 @@ def test_closing_stops_a_thread_that_still_reads_a_source_and_frees_the_file(tmp
 
 def test_closing_stops_rows_that_another_engine_still_reads_and_frees_the_file(tmp_path: Path) -> None:
     database = Database.open(tmp_path / "shop.duckdb")
-    cursor = core_of(database).open_file_reader().engine.cursor()
+    cursor = database.open_file_reader().engine.cursor()
     cursor.limit_time(20)
     running, closed = threading.Event(), threading.Event()
 
@@ -239,7 +238,7 @@ def test_closing_frees_the_file_at_any_moment_of_another_thread(step: str, tmp_p
     with ThreadPoolExecutor(1) as threads:
         for _ in range(25):
             database, running = Database.open(tmp_path / "shop.duckdb"), threading.Event()
-            cursor = core_of(database).open_file_reader().engine.cursor()
+            cursor = database.open_file_reader().engine.cursor()
             cursor.limit_time(20)
             working = threads.submit(work, cursor, running)
             assert running.wait(20)

@@ -12,7 +12,6 @@ import pytest
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT, Tenant, TenantTurns, working_for
 from app_framework.database import Database, DatabaseLimits, OverloadedError, QueryTimeoutError, ResultTooLargeError
-from app_framework.database.database import core_of
 from app_framework.database.engine.result_size import PIECE_BYTES
 from app_framework.errors import ServiceUnavailableError
 
@@ -106,7 +105,7 @@ def test_a_job_that_times_out_while_it_waits_frees_its_place():
                 jobs.submit(ALP, timeout_s=0.001).result()
         jobs.finish()
         first.result()
-    pool = core_of(jobs.database).pool
+    pool = jobs.database.pool
     assert (len(jobs.started), pool.load, pool._by_tenant, pool._turns._tenants) == (1, 0, {}, {})
 
 

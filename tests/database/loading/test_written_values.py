@@ -8,7 +8,6 @@ import pytest
 
 from app_framework.database import Condition, Database, Delete, Insert, ModelError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.database import core_of
 from app_framework.testing import ContextRunner
 
 pytestmark = pytest.mark.slow
@@ -82,7 +81,7 @@ def test_values_that_are_given_up_return_if_the_start_fails(start, columns, afte
 
 def test_a_table_that_has_lost_its_source_is_protected_from_its_first_write_on(start):
     with start(COPIED) as database:  # a first copy that ends before it has a position
-        core_of(database).submit_copy([Insert("t", [{"id": 9}])]).result()
+        database.submit_copy([Insert("t", [{"id": 9}])]).result()
     for table in (COPIED, WRITTEN, COPIED):
         start(table).close()
     with start(WRITTEN) as database:

@@ -9,7 +9,6 @@ import pytest
 
 from app_framework.database import BranchConflictError, Condition, Database, Delete, Insert, Source, Table
 from app_framework.database.commits.commit_log import Sender
-from app_framework.database.database import core_of
 from app_framework.database.versions.receipt import LOG_POSITION, Receipt, Receipts
 from app_framework.database.versions.reviews import Review
 from tests.database.versions.stock import LOG, STOCK, rows
@@ -171,7 +170,7 @@ def test_a_token_changes_with_the_writes_to_its_branch_only(database: Database, 
 
 def test_a_write_that_is_not_in_the_log_changes_the_token(database: Database) -> None:
     position = Receipt(LOG_POSITION, "position", '{"branches": {"plan": {"changed": "entry-1"}}}')
-    core_of(database).submit_commit_job(lambda cursor: Receipts(cursor).record(position, [], 0)).result()
+    database.submit_commit_job(lambda cursor: Receipts(cursor).record(position, [], 0)).result()
     tokens = []
     for amount in (5, 6):
         put(database, "plan", "tea", amount)
@@ -204,7 +203,7 @@ def test_a_row_that_release_0_8_has_loaded_from_a_snapshot_is_refused_until_it_i
         cursor.execute('UPDATE _app_framework."~>plan~stock" SET "#id" = NULL')
         Receipts(cursor).record(Receipt(LOG_POSITION, "position", "{}"), [], 0)
 
-    core_of(database).submit_commit_job(forget_ids).result()
+    database.submit_commit_job(forget_ids).result()
     with pytest.raises(BranchConflictError, match=r"has not recorded .* \(item\) = \(tea\)"):
         database.fast_forward("plan").result()
     put(database, "plan", "tea", 1)
@@ -231,5 +230,5 @@ def test_a_conflict_names_no_row_of_a_closed_table(database: Database) -> None:
     put(database, "plan", "tea", 5)
     put(database, "master", "tea", 6)
     with pytest.raises(BranchConflictError, match="in table 'stock', whose rows you may not read") as refusal:
-        core_of(database).fast_forward("plan", Review(), Sender(None, closed_tables=["stock"])).result()
+        database.fast_forward("plan", Review(), Sender(None, closed_tables=["stock"])).result()
     assert "tea" not in str(refusal.value)

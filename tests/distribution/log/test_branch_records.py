@@ -7,7 +7,6 @@ from types import SimpleNamespace
 import pytest
 
 from app_framework.database import BranchConflictError, Database, Insert, Table
-from app_framework.database.database import core_of
 from app_framework.database.errors import ReadOnlyTableError
 from app_framework.database.model.schema import with_whole_copy
 from app_framework.distribution.forwarding.table_write import TableWrite
@@ -120,7 +119,7 @@ def test_only_a_write_that_is_sent_to_all_nodes_changes_the_branch_of_a_whole_co
     changes = [Insert("rates", [{"id": 1}])]
     with Database.open(tables=[rates], inline=True) as database:
         database.create_branch("offer").result()
-        core_of(database).sources.compare_copies(SimpleNamespace(is_shared=lambda _: True))
+        database.sources.compare_copies(SimpleNamespace(is_shared=lambda _: True))
         with pytest.raises(ReadOnlyTableError, match="Write through a cube that reads the table"):
             database.commit(changes, branch="offer")
-        assert core_of(database).submit_write(changes, branch="offer", is_sent_to_all=True).result().rows == (1,)
+        assert database.submit_write(changes, branch="offer", is_sent_to_all=True).result().rows == (1,)

@@ -9,7 +9,6 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.commits.request import CommitRequest
-from app_framework.database.database import core_of
 from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.errors import WriteRefusedError
@@ -138,11 +137,10 @@ def test_rows_enter_the_log_only_within_its_limit_and_with_their_receipts():
     async def main():
         store = MemoryStore()
         with Database.open(tables=[PLANS], inline=True) as database:
-            core = core_of(database)
             request = CommitRequest(
                 [Insert("plans", [{"id": 1}, {"id": 2}])], "refuse", "master", receipt, new_version=False
             )
-            core.submit_job(lambda cursor: core.writer.commit(cursor, [request]), 60).result()
+            database.submit_job(lambda cursor: database.writer.commit(cursor, [request]), 60).result()
             assert [len(list(check_local_copy(LocalCopy(database), limit))) for limit in (16, 15)] == [0, 1]
             node = SmallNode(database, store)
             await node.follower.follow()
@@ -245,8 +243,7 @@ def test_a_snapshot_leaves_out_a_branch_that_the_database_has_lost():
         async with run_small_node(MemoryStore()) as node:
             await node.insert(1)
             await node.appender.append(LogRequest("create", create_id(), "draft"))
-            core = core_of(node.database)
-            core.submit_job(lambda cursor: core.writer.delete_branch(cursor, "draft"), 60).result()
+            node.database.submit_job(lambda cursor: node.database.writer.delete_branch(cursor, "draft"), 60).result()
             assert (await node.follower.copy.export(["plans"]))[1]["plans"].size == 8
 
     run_virtually(main)

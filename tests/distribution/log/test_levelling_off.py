@@ -46,7 +46,6 @@ from uuid import uuid4
 from pydantic_core import from_json
 
 from app_framework.database import ResultTooLargeError
-from app_framework.database.database import core_of
 from app_framework.distribution.log import compactor, row_log
 from app_framework.olap.http import answer_cache
 from app_framework.tables import partition
@@ -71,7 +70,7 @@ def release_free_pages():
 @router.post("/purge")
 def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
     release_free_pages()
-    with closing(core_of(database).engine.cursor()) as cursor:
+    with closing(database.engine.cursor()) as cursor:
         with suppress(ResultTooLargeError):
             cursor.execute("SET GLOBAL memory_limit = '1kB'")
         return cursor.count("SELECT sum(temporary_storage_bytes) FROM duckdb_memory()")

@@ -9,7 +9,6 @@ import pytest
 
 from app_framework.database import Database
 from app_framework.database.commits import request_keys
-from app_framework.database.database import core_of
 from app_framework.distribution.log import compactor, row_log
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.log.absurd_requests import (
@@ -66,7 +65,7 @@ def read_state(database):
 
 
 def occupy_writer(node):
-    node.run(lambda: core_of(node[Database]).submit_commit_job(lambda _: time.sleep(BUSY_S)) and None)
+    node.run(lambda: node[Database].submit_commit_job(lambda _: time.sleep(BUSY_S)) and None)
 
 
 def compare(folder, seed, requests, names="abc", extend=lambda settings: settings):

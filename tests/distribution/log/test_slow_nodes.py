@@ -9,7 +9,6 @@ import pytest
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database import Database, Insert
 from app_framework.database.commits.replay import Replay
-from app_framework.database.database import core_of
 from app_framework.distribution.errors import UnclearWriteError
 from app_framework.distribution.log.peers import CATCH_UP, Peers, Workload
 from app_framework.distribution.log.progress import WatchedStore, tag_request
@@ -106,7 +105,7 @@ def test_a_busy_node_delays_each_kind_of_request_only_once(start, distribution):
     a, b, c = start()
 
     def time_requests(node, busy):
-        busy.run(lambda: core_of(busy[Database]).submit_commit_job(lambda _: time.sleep(30)) and None)
+        busy.run(lambda: busy[Database].submit_commit_job(lambda _: time.sleep(30)) and None)
         commit = {"changes": [{"table": "events", "rows": [{"amount": 1}]}]}
         calls = [
             *(lambda id_=id_: send(node.client, {"where": {"id": id_}}) for id_ in range(4)),
@@ -130,7 +129,7 @@ def test_a_busy_node_delays_each_kind_of_request_only_once(start, distribution):
 def test_a_node_that_fails_to_read_the_log_shows_its_own_write(start, distribution, monkeypatch, route, failures):
     _, b, _ = start()
     distribution.advance("30s")
-    log = core_of(b[Database]).log.log.joined.follower.log
+    log = b[Database].log.log.joined.follower.log
     really_read = RowLog.read_head
     really_call = Peers.call
     known, _ = b.run(log.read_head)
@@ -207,6 +206,6 @@ def test_the_most_changes_of_a_commit_become_a_few_steps(tmp_path):
                 changes.append(delete_where(database.tables[table], {"id": id_ - 100}))
         assert database.commit(changes).rows == (*[1, 0] * 200, *[1, 1] * 300)
         assert read_total(http) == read_total(http, "events") == 100
-        follower = core_of(database).log.log.joined.follower
+        follower = database.log.log.joined.follower
         (entry,) = context.call(follower.log.read_entries(follower.head.number - 1, follower.head))
         assert len(entry.steps) <= 6

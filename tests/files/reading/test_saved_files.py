@@ -22,7 +22,6 @@ import xlsxwriter
 
 from app_framework.database import Condition, Database, Delete, InvalidRowsError, Source, Table
 from app_framework.database.commits import small_file
-from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Engine
 from app_framework.files.formats import format_of
 from app_framework.files.parsing.spreadsheet import write_sheet
@@ -265,6 +264,6 @@ def test_a_reader_that_opens_during_the_close_leaves_no_folder(tmp_path: Path, m
         return opened
 
     monkeypatch.setattr(Engine, "beside", open_during_close)
-    core_of(database).open_file_reader()
+    database.open_file_reader()
     closer.join()
     assert [*folders.iterdir()] == []

@@ -16,7 +16,6 @@ import pyarrow.parquet as pq
 import pytest
 
 from app_framework.database import Database, DatabaseLimits, Delete, Insert, Source, Table
-from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.model.changes import Condition
 from app_framework.olap import AggregateLimits, Cube, CubeDefinition, CubeQuery, Rewrites
@@ -221,7 +220,7 @@ def test_a_busy_node_builds_only_after_enough_queries_have_read_rows(sales: Data
 def test_a_node_that_never_stops_committing_builds_in_the_end(sales: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(build_queue, "IDLE_TIMEOUT_S", 0.3)
     cube = Cube.of(SALES, sales, limits=WIDE)
-    with keep_busy(core_of(sales).submit_commit_job):
+    with keep_busy(sales.submit_commit_job):
         ask(cube, "item")
         asyncio.run(until(lambda: len(cube.aggregates)))
 

@@ -10,7 +10,6 @@ import pyarrow as pa
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
-from app_framework.database.database import core_of
 from app_framework.database.versions import holds, snapshot
 from app_framework.database.versions.history import removed_rows
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
@@ -198,7 +197,7 @@ def test_columns_that_no_aggregate_uses_rebuild_none(monkeypatch: pytest.MonkeyP
         database.commit([Insert("shops", [{"id": 1, "n": 7, "note": 0}]), Insert("sales", [{"id": 1, "n": 1}])])
         assert scan(cube, "spread", levels=["note"]).startswith("Scan aggregate")
         assert (read(cube, "spread", levels=["note"]), built_version(cube)) == ([(0, 2)], built)
-        monkeypatch.setattr(core_of(database).engine, "_notice", statements.append)
+        monkeypatch.setattr(database.engine, "_notice", statements.append)
         cube.aggregates.advance().result()
         assert built_version(cube) > built
         assert statements

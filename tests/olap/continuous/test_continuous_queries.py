@@ -14,7 +14,6 @@ import pytest
 
 from app_framework._internal.result_warnings import LeftOut
 from app_framework.database import Condition, Database, Delete, Insert
-from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.olap import (
     Cube,
@@ -147,7 +146,7 @@ def test_a_changed_result_says_how_many_documents_it_lacks(database: Database, c
     async def story(desk: Desk) -> None:
         reader = desk.follow(**QUERY)
         await reader.until(lambda: reader.views == 1)
-        core_of(database).sources.put("sales", SourceStatus(left_out=[(0, LeftOut("sales", "Shop/Orders", 2, 2))]))
+        database.sources.put("sales", SourceStatus(left_out=[(0, LeftOut("sales", "Shop/Orders", 2, 2))]))
         version = await asyncio.to_thread(sell, database, "tea", 1)
         await reader.until(lambda: reader.version == version)
         messages: list[Any] = []

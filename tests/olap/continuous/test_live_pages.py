@@ -9,7 +9,6 @@ import pytest
 import yaml
 
 from app_framework.database import Database
-from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.versions import holds
 from app_framework.olap import CubeQuery, Manager
@@ -170,7 +169,7 @@ class Story:
 
     async def mark_a_joined_table(self):
         """The quiet query of a page does not read this table."""
-        sources = core_of(self._shops.node[Database]).sources
+        sources = self._shops.node[Database].sources
         sources.put("tags", status := SourceStatus(is_complete=True))
         sources.set_error(status, "its source is away")
         await until(self._is_whole_marked, timeout_s=TIMEOUT_S)

@@ -9,7 +9,6 @@ import pyarrow as pa
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
-from app_framework.database.database import core_of
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, MeasureOverflowError, QueryTimeoutError, TooLargeError
 from app_framework.olap.execution import arrow
 from app_framework.olap.planner.statement import write_sql
@@ -48,14 +47,14 @@ def test_a_stream_is_the_same_result(flights: Cube, more: dict[str, Any]) -> Non
 def test_a_large_result_begins_before_it_is_read(flights: Cube, database: Database) -> None:
     """Its first bytes are there while the rest is with the engine, which lets go of it when nobody wants it."""
     stream = asyncio.run(flights.query_stream(CubeQuery(**EVERY)))  # type: ignore[arg-type]
-    assert (stream.complete, len(core_of(database).streams)) == (False, 1)
+    assert (stream.complete, len(database.streams)) == (False, 1)
     pieces = arrow.cell_pieces(stream)
     schema, first = next(pieces), next(pieces)
     assert len(schema) < 2_000 < len(first)
     stream.close()
-    assert not core_of(database).streams
+    assert not database.streams
     small = asyncio.run(flights.query_stream(CubeQuery(measures=["flights"])))
-    assert (small.complete, len(core_of(database).streams)) == (True, 0)
+    assert (small.complete, len(database.streams)) == (True, 0)
 
 
 def test_a_stream_that_is_too_large_is_refused_before_its_first_row(flights: Cube, database: Database) -> None:
@@ -67,7 +66,7 @@ def test_a_stream_that_is_too_large_is_refused_before_its_first_row(flights: Cub
     for more in ({}, {"limit": 13}, {"offset": 5}, {"limit": 12, "totals": "grand"}):
         with pytest.raises(TooLargeError):
             received(cube, measures=["flights"], levels=["day"], **more)
-    assert not core_of(database).streams
+    assert not database.streams
 
 
 def test_what_cannot_be_computed_is_blamed_in_a_stream_too() -> None:
@@ -94,7 +93,7 @@ def test_what_cannot_be_computed_in_an_older_version_is_blamed_there() -> None:
 def test_a_stream_ends_at_its_timeout(flights: Cube, database: Database) -> None:
     with pytest.raises(QueryTimeoutError):
         received(flights, **EVERY, timeout="1ms")
-    assert not core_of(database).streams
+    assert not database.streams
 
 
 def test_the_statement_counts_what_it_yields(flights: Cube, golden: GoldenFiles) -> None:

@@ -13,7 +13,6 @@ from hypothesis import HealthCheck, given, settings, strategies as st
 from pyarrow import parquet
 
 from app_framework.database import Database, DatabaseLimits, Insert, OverloadedError, QueryTimeoutError, Source, Table
-from app_framework.database.database import core_of
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap import (
     Cube,
@@ -277,7 +276,7 @@ def test_rows_nobody_waits_for_any_more_are_closed(streaming: tuple[Database, Cu
 
     asyncio.run(leave())
     opened.query("SELECT 1")  # behind them in the line
-    assert not core_of(opened).streams
+    assert not opened.streams
     assert next(iter(cube.drillthrough_sync(Drillthrough(limit=1)))) == (0,)
 
 

@@ -14,7 +14,6 @@ from websockets.sync.client import connect
 
 from app_framework._internal.concurrency.shared_places import Holder, NoPlaceError, SharedPlaces
 from app_framework.database import Database
-from app_framework.database.database import core_of
 from app_framework.olap import Cube
 from app_framework.security import ViewerTokens
 from app_framework.security.properties import ViewerProperties
@@ -101,7 +100,7 @@ def shared_node(tmp_path_factory):
 def node(shared_node):
     yield shared_node
     requests = shared_node[WebApp].open_requests
-    wait_until(lambda: not len(requests) and not requests.sockets and not core_of(shared_node[Database]).streams)
+    wait_until(lambda: not len(requests) and not requests.sockets and not shared_node[Database].streams)
 
 
 def wait_until(condition):
@@ -161,7 +160,7 @@ def test_another_user_ends_a_stream_of_a_restricted_user_who_has_all(node, holde
         downloads = [stall(stack, node, holder) for _ in range(9)]
         assert [found for found, _ in downloads] == [200] * 8 + [429]
         assert read_page(node, "modest").status_code == status
-        wait_until(lambda: len(core_of(node[Database]).streams) == (7 if status == 200 else 8))
+        wait_until(lambda: len(node[Database].streams) == (7 if status == 200 else 8))
         if status == 200:
             assert any(breaks_off(connection) for _, connection in downloads[:8])
 

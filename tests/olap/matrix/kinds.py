@@ -22,7 +22,6 @@ from fastapi import APIRouter
 from app_framework import Application, Autowired, component
 from app_framework.client import AsyncCubes
 from app_framework.database import Database, Insert
-from app_framework.database.database import core_of
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
@@ -80,7 +79,7 @@ class Subject:
             sources.set_error(status, "the source does not respond")
 
         for run, database in self.databases:
-            run(report(core_of(database).sources))
+            run(report(database.sources))
         self.settle()
 
     def put_items(self, state, branch="master"):
@@ -90,9 +89,9 @@ class Subject:
         """Write rows. Beside a placement, master of another table changes only as a source does it on each node."""
 
         async def copy(database):
-            await core_of(database).submit_copy([Insert(table, rows)]).wait()
+            await database.submit_copy([Insert(table, rows)]).wait()
 
-        if branch == "master" and any(table in core_of(each).writer.unreplicated for _, each in self.databases):
+        if branch == "master" and any(table in each.writer.unreplicated for _, each in self.databases):
             for run, database in self.databases:
                 run(copy(database))
             self.settle()

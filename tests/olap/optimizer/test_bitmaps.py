@@ -13,7 +13,6 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
-from app_framework.database.database import core_of
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.optimizer.bitmaps import DistinctBitmaps
 from app_framework.olap.optimizer.optimizer import ScanRewriter
@@ -110,7 +109,7 @@ def test_only_new_rows_are_read_to_widen_the_range(monkeypatch: pytest.MonkeyPat
         cube, statements = in_bitmaps(Cube.of(CUBE, database), database), list[str]()
         cube.query_sync(CubeQuery(measures=["small"]))
         database.commit([Insert("t", [{"small": 900}])], branch=branch)
-        monkeypatch.setattr(core_of(database).engine, "_notice", statements.append)
+        monkeypatch.setattr(database.engine, "_notice", statements.append)
         assert cube.query_sync(CubeQuery(measures=["small"], branch=branch)).rows == [(4,)]
         [look] = [sql for sql in statements if "max(" in sql]
         assert not look.endswith('FROM "t"')

@@ -14,7 +14,6 @@ import duckdb
 import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
-from app_framework.database.database import core_of
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, Rewrites
 from app_framework.olap.partial import PartialCell, PartialCuboid, PartialExecutor, PartialQuery
@@ -328,7 +327,7 @@ def test_bitmaps_that_exhaust_the_memory_give_way_to_the_plain_statement(
         asyncio.run(count())
         database.commit([Insert("sales", [{"channel": n, "buyer": n} for n in range(3, 2003)])])
         statements = list[str]()
-        monkeypatch.setattr(core_of(database).engine, "_notice", statements.append)
+        monkeypatch.setattr(database.engine, "_notice", statements.append)
         assert asyncio.run(count()) == [40_000] * 3 + [1] * 2_000
         assert any("bitstring_agg" in sql for sql in statements)
         assert "DISTINCT" in [sql for sql in statements if '"buyer"' in sql][-1]

@@ -11,7 +11,6 @@ import pytest
 
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database
-from app_framework.database.database import core_of
 from app_framework.database.errors import StaleTableError
 from app_framework.database.feeding import new_lines, refresh_queue, row_copy
 from app_framework.database.feeding.refresh import refresh_tables_sync
@@ -134,7 +133,7 @@ def test_a_poll_that_fails_changes_nothing(source: Source, harm: str) -> None:
 def test_rows_that_the_table_has_lost_come_back(source: Source) -> None:
     source.run(ORDERS)
     with polling(source) as context:
-        core_of(context[Database]).submit_copy([Delete("orders", Condition("id = 3"))]).result()
+        context[Database].submit_copy([Delete("orders", Condition("id = 3"))]).result()
         poll(context)
         assert source.is_copied(context)
 

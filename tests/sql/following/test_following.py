@@ -18,7 +18,6 @@ from sqlalchemy.exc import DBAPIError
 
 from app_framework.boot import ApplicationContext, Health, Status
 from app_framework.database import Database, Insert
-from app_framework.database.database import core_of
 from app_framework.sql import Migrations, follow, unfollow
 from app_framework.sql.autoconfigure import SqlAutoConfiguration
 from app_framework.sql.copying import table_feed
@@ -167,7 +166,7 @@ def test_a_difference_is_repaired_and_logged(source: Source, caplog: pytest.LogC
         assert (
             caplog.text.count("table 'orders' differed from its source, which has 34 rows, and was copied again") == 1
         )
-        core_of(context[Database]).submit_copy([Insert("orders", [{"id": 1_000, "amount": 1}])]).result()
+        context[Database].submit_copy([Insert("orders", [{"id": 1_000, "amount": 1}])]).result()
         await_agreement(context)
         assert source.is_copied(context, query)
         agreed: Any = health(context).details["lastAgreement"]

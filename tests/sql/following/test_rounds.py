@@ -16,7 +16,6 @@ import pytest
 from app_framework.boot import ApplicationContext
 from app_framework.database import Database, autoconfigure
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.database import core_of
 from app_framework.database.errors import StaleTableError
 from app_framework.database.feeding.refresh import refresh_tables_sync
 from app_framework.errors import ServiceUnavailableError
@@ -220,14 +219,14 @@ def test_a_broken_table_is_marked_before_the_others_go_on(
     with run_bank(describe_bank(bank.address, every="1h")) as context:
         behind_at_commits = []
 
-        core = core_of(context[Database])
-        submit_copy = core.submit_copy
+        database = context[Database]
+        submit_copy = database.submit_copy
 
         def note(changes: Any, **options: Any) -> object:
             behind_at_commits.append(({change.table for change in changes}, [*context[Database].behind]))
             return submit_copy(changes, **options)
 
-        monkeypatch.setattr(core, "submit_copy", note)
+        monkeypatch.setattr(database, "submit_copy", note)
         bank.run(f"{TRANSFER.format(2)}; {harm}")
         until(lambda: read_sum(context, "checking") == 999)
         assert list_marked(query(context)) == ["savings"]

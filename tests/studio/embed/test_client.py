@@ -6,7 +6,6 @@ from zipfile import ZipFile
 import pytest
 
 from app_framework.database import Database
-from app_framework.database.database import core_of
 from tests.chromium import needs_chromium, window
 from tests.studio.embed.shops import HTML, ORDERS, add_order, prepare, run_site
 
@@ -82,7 +81,7 @@ def test_a_refused_token_is_renewed_once(page):
 def test_a_partial_result_needs_the_consent_of_the_caller(page, node, monkeypatch):
     warning = {"node": "a", "reason": "behind", "members": {}}
     monkeypatch.setattr("app_framework.olap.cube.Cube._list_warnings", lambda *_: (warning,))
-    monkeypatch.setattr(type(core_of(node[Database]).sources), "has_gaps", True)
+    monkeypatch.setattr(type(node[Database].sources), "has_gaps", True)
     query = "{measures: ['orders'], limit: 77}"
     for call in (
         f"query('sales', {query}",
