@@ -10,48 +10,12 @@ import json
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, ClassVar, Protocol, Self, TypeVar
 
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.deletions import DELETED, PREFIX, record_deletion
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import write_record
-
-
-class StoredRecord(Protocol):
-    """The record of a database or a keyed table, as the consensus store has it. It is a frozen dataclass."""
-
-    __dataclass_fields__: ClassVar[dict[str, Any]]
-
-    @property
-    def id(self) -> str:
-        """An id that is created with it."""
-
-    @property
-    def key(self) -> str:
-        """The key in the consensus store."""
-
-    @property
-    def revision(self) -> int:
-        """The revision in the consensus store; 0 if it was not written."""
-
-    @property
-    def is_deleted(self) -> bool:
-        """Whether it was deleted."""
-
-    @property
-    def unaware(self) -> tuple[str, ...]:
-        """The nodes that have not seen the deletion yet."""
-
-    def to_bytes(self) -> bytes:
-        """Return the value for the consensus store."""
-
-    @classmethod
-    def from_bytes(cls, value: bytes, revision: int) -> Self:
-        """Return the record of a value in the consensus store."""
-
-
-Record = TypeVar("Record", bound=StoredRecord)
+from app_framework.storage.records import Record
 
 
 async def write_new(store: ConsensusStore, record: Record, former: Record | None, prefixes: Sequence[str]) -> Record:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import sqlite3
-from contextlib import suppress
 
 SHRINKABLE = "PRAGMA auto_vacuum=INCREMENTAL"
 """The setting of a new file, before its first table."""
-LOG_BYTES_MAX = 16 << 20
-"""The size to which SQLite shortens its log after a large transaction."""
+SHORT_LOG = f"PRAGMA journal_size_limit={16 << 20}"
+"""The setting of an open file, by which SQLite shortens its log after a large transaction."""
 PAGES_MIN = 1_000
 """The number of unused pages that stay for new rows, 4 MB."""
 PAGES_AT_ONCE = 500
@@ -21,26 +20,15 @@ def release_space(connection: sqlite3.Connection) -> bool:
     Returns:
         Whether there is more to release.
     """
-    before = _count_unused_pages(connection, share=4)
+    before = count_unused_pages(connection, share=4)
     if not before or connection.execute("PRAGMA auto_vacuum").fetchone() == (0,):
         return False
     for _ in range(PAGES_AT_ONCE):
         connection.execute("PRAGMA incremental_vacuum(1)")  # Python ends the statement after the first page
-    return 0 < _count_unused_pages(connection, share=4) < before
+    return 0 < count_unused_pages(connection, share=4) < before
 
 
-def prepare_release(connection: sqlite3.Connection) -> None:
-    """Limit the log of an open file, and write a file of an earlier version again if most of it is unused.
-
-    Earlier versions made files that cannot be shortened in steps.
-    """
-    connection.execute(f"PRAGMA journal_size_limit={LOG_BYTES_MAX}")
-    if connection.execute("PRAGMA auto_vacuum").fetchone() == (0,) and _count_unused_pages(connection, share=2):
-        with suppress(sqlite3.Error):  # the disk is too full; the next start tries again
-            connection.executescript("PRAGMA auto_vacuum=INCREMENTAL; VACUUM")
-
-
-def _count_unused_pages(connection: sqlite3.Connection, *, share: int) -> int:
+def count_unused_pages(connection: sqlite3.Connection, *, share: int) -> int:
     """Return the number of unused pages if they are at least a part of the file, otherwise 0."""
     (unused,) = connection.execute("PRAGMA freelist_count").fetchone()
     (pages,) = connection.execute("PRAGMA page_count").fetchone()

@@ -16,10 +16,10 @@ from contextlib import suppress
 from typing import Any
 
 from app_framework._internal.concurrency.background import wait_briefly
+from app_framework.cluster.errors import StorageInUseError
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import (
-    DatabaseExistsError,
     DatabaseSettingsError,
     DatabaseUnavailableError,
     OutdatedReplicaError,
@@ -40,6 +40,7 @@ from app_framework.documents.storage.database_file import (
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
+from app_framework.storage.errors import DatabaseExistsError
 from app_framework.storage.subjects import subject_of
 from app_framework.tables.changes import RESPONSE_BYTES_MAX, Changes, ConflictedRow
 from app_framework.tables.engine import EndCheck, Keys
@@ -84,7 +85,7 @@ class AvailableTables(ForwardingEngine):
 
     retryable = (*READS, "put")
 
-    def __init__(self, nodes: TableNodes, registry: TableRegistry, databases: DocumentDatabases | None) -> None:
+    def __init__(self, nodes: TableNodes, registry: TableRegistry, databases: DocumentDatabases | None = None) -> None:
         super().__init__(nodes, registry)
         self._given = databases
 
@@ -92,6 +93,12 @@ class AvailableTables(ForwardingEngine):
     def _databases(self) -> DocumentDatabases:
         assert self._given is not None, "every node has document databases"
         return self._given
+
+    async def open_databases(self) -> None:
+        """Open the databases that another process has stored in the folder, unless it still holds them."""
+        if self._given is not None:
+            with suppress(StorageInUseError):
+                await self._given.registry.require_files()
 
     async def serve(self, messenger: Messenger) -> Service:
         """Serve nodes without a copy of a table."""

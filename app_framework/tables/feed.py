@@ -13,7 +13,8 @@ from typing_extensions import override
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import RETRY_S
 from app_framework.database.properties import ENTRY_KEY
-from app_framework.documents.tasks.table_feed import COUNTED, FieldTableFeed
+from app_framework.storage.field_feed import FieldTableFeed
+from app_framework.storage.upgrades import upgrade_entry_position
 from app_framework.tables.changes import SILENT_S, TIMEOUT_S, ConflictedRow, SilentOwners
 from app_framework.tables.keyed_tables import DEFAULT, KeyedTables
 from app_framework.tables.operations import REQUEST_PREFIX, EntryRow
@@ -78,8 +79,7 @@ class KeyedTableFeed(FieldTableFeed):
 
     def _continue(self, position: Mapping[str, Any]) -> bool:
         record = self._tables.records.get(self.source.table)
-        if COUNTED not in position:
-            return record is None and not position["copying"]
+        position = upgrade_entry_position(position)
         self._table_id, self._is_empty, self._conflicts = position["table"], False, set(position["conflicts"])
         self._committed = {number: FeedPosition(*numbers) for number, *numbers in position["positions"]}
         self._read, self._copying = dict(self._committed), set(position["copying"])

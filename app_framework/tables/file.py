@@ -20,10 +20,11 @@ from app_framework._internal.files.disk import with_free_space
 from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_synchronous
 from app_framework._internal.text.json_text import parse
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
-from app_framework.documents.errors import DatabaseFileError, DatabaseWriteError
+from app_framework.storage.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_sentinel import FileSentinel, new_text
-from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
+from app_framework.storage.free_space import SHORT_LOG, SHRINKABLE, release_space
 from app_framework.storage.soundness import Soundness
+from app_framework.storage.upgrades import make_shrinkable
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog
 from app_framework.tables.operations import REQUEST_PREFIX, EntryRow
 from app_framework.tables.partition import PartitionRecord, PartitionState, Row
@@ -88,7 +89,8 @@ class TableFile:
                 if int(meta["format"]) != FORMAT:
                     reason = f"it has format {meta['format']}, and this program knows {FORMAT}"
                     raise DatabaseFileError(str(path), reason)
-                prepare_release(self._writer)
+                self._writer.execute(SHORT_LOG)
+                make_shrinkable(self._writer)
                 self._begin_expiring()
                 self._writer.executescript(f"BEGIN;{SCHEMA};COMMIT")
                 self.log = ChangeLog(self._writer, recent_max=recent_max)

@@ -11,8 +11,8 @@ from typing_extensions import override
 
 from app_framework._internal.log_names import SHARED_LOG, LogName, name_log
 from app_framework.database.feeding.log_store import ALL_TABLES, LogStore
-from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
+from app_framework.storage.errors import DatabaseExistsError
 from app_framework.tables.access.checks import prepare_operation
 from app_framework.tables.errors import UnknownTableError
 from app_framework.tables.keyed_tables import KeyedTables

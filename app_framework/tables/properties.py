@@ -9,8 +9,8 @@ from pydantic import field_validator, model_validator
 
 from app_framework.boot import ConfigProperties, Field
 from app_framework.boot.config.properties import parse_duration
-from app_framework.documents.properties import check_names
 from app_framework.errors import UserError
+from app_framework.storage.names import check_names
 from app_framework.tables import defaults
 
 if TYPE_CHECKING:

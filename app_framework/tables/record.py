@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 from zlib import crc32
 
-from app_framework.documents.errors import DatabaseChangeError
+from app_framework.storage.errors import DatabaseChangeError
 from app_framework.tables import defaults
 from app_framework.tables.columns import TableColumns
 from app_framework.tables.errors import TableSettingsError

@@ -26,9 +26,10 @@ from app_framework.cluster.store.deletions import (
 )
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
-from app_framework.documents.errors import DatabaseChangeError, DatabaseExistsError
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
 from app_framework.storage.deletion import confirm_deletion, write_new
+from app_framework.storage.errors import DatabaseChangeError, DatabaseExistsError
+from app_framework.storage.records import decode_record, encode_record
 from app_framework.storage.unused_files import UnusedFiles
 from app_framework.tables.consensus_table import PREFIX as CONSENSUS_ENTRIES
 from app_framework.tables.engine import TableEngine
@@ -421,14 +422,9 @@ class TableRegistry:
             return []
         if self._nodes.is_in_cluster:
             self._known_cluster = next((document.get("cluster", "") for document in stored), "")
-        return [
-            TableRecord.from_bytes(json.dumps(document["record"]).encode(), document["revision"]) for document in stored
-        ]
+        return [decode_record(TableRecord, document) for document in stored]
 
     def _save(self) -> None:
-        stored = [
-            {"revision": record.revision, "cluster": self._known_cluster, "record": json.loads(record.to_bytes())}
-            for record in self.records.values()
-        ]
+        stored = [{**encode_record(record), "cluster": self._known_cluster} for record in self.records.values()]
         with suppress(OSError):  # the disk is full; the next change tries it again
             replace_file(self._folder / RECORDS_FILE, json.dumps(stored).encode(), is_durable=False)

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.files.disk import diagnose_disk
-from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
+from app_framework.storage.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.copy_window import CopyWindow
 from app_framework.tables.file import TableFile

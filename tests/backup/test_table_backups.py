@@ -14,8 +14,8 @@ from app_framework.backup.source import BackupContent
 from app_framework.database import Database, Insert, Table
 from app_framework.database.backup import DatabaseBackups
 from app_framework.database.versions.database_copy import read_copy
-from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
+from app_framework.storage.errors import DatabaseExistsError
 from app_framework.tables.backup.content import RESTORING
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.testing.virtual_time import run_virtually

@@ -27,7 +27,7 @@ from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.errors import DatabaseChangeError, DocumentConflictError
+from app_framework.documents.errors import DocumentConflictError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.placement.supervisor import ReplicaRules
 from app_framework.documents.storage.database_file import DatabaseFile, Page
@@ -37,6 +37,7 @@ from app_framework.documents.transactions.cluster_transactions import TRANSACTIO
 from app_framework.documents.transactions.compare_exchange import CompareExchange, TransactionLog
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging import MemoryNetwork
+from app_framework.storage.errors import DatabaseChangeError
 from app_framework.testing.nodes.simulated_node import MortalStore, SimulatedNode
 from app_framework.testing.virtual_time import EPOCH, LoopClock, SimulationLoop
 from tests.documents.replicas import numbers_in, stored_documents

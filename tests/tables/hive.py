@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Mapping
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
@@ -14,6 +15,7 @@ from app_framework.cluster.state.links import NO_FAULTS
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents import DocumentDatabases
 from app_framework.messaging import MemoryNetwork, Messenger
+from app_framework.tables.available_table import AvailableTables
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.record import TableSettings
 from app_framework.testing.virtual_time import EPOCH, LoopClock, SimulationLoop
@@ -76,7 +78,7 @@ class Hive:
             is_starting=lambda: node in self.starting,
             clock=clock,
             default=self.settings,
-            databases=databases,
+            available=functools.partial(AvailableTables, databases=databases),
             purgeable=self.purgeable,
             cluster=lambda: "simulated",
             known=self.store.entries,

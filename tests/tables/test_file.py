@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.documents.errors import DatabaseWriteError
+from app_framework.storage.errors import DatabaseWriteError
 from app_framework.tables.file import TableFile
 from app_framework.tables.operations import work_of
 from app_framework.tables.partition import PartitionRecord, PartitionState, Row

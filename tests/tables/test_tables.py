@@ -14,7 +14,7 @@ import pytest
 
 from app_framework.cluster.state.links import Links
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.documents.errors import DatabaseWriteError
+from app_framework.storage.errors import DatabaseWriteError
 from app_framework.tables.errors import PartitionUnavailableError, SeveralPartitionsError, UnclearOutcomeError
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.record import TableSettings

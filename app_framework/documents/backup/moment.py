@@ -15,13 +15,14 @@ from dataclasses import dataclass
 from app_framework.cluster.store.majority import STORE_TIMEOUT_S, check_majority
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.errors import DatabaseUnavailableError, DatabaseWriteError
+from app_framework.documents.errors import DatabaseUnavailableError
 from app_framework.documents.replication.catch_up import catch_up
 from app_framework.documents.storage.database_file import DatabaseFile
 from app_framework.documents.transactions.compare_exchange import TRANSACTIONS, VALUES, TransactionLog, ValueBucket
 from app_framework.documents.transactions.holds import hold_transactions
 from app_framework.documents.transactions.replay import find_missing, list_unwritten, replay, replay_restored
 from app_framework.errors import ServiceUnavailableError
+from app_framework.storage.errors import DatabaseWriteError
 
 AGREEMENT_S = 120.0
 """The time in which the replica has to catch up with the cluster transactions."""

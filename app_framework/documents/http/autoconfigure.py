@@ -32,10 +32,10 @@ if TYPE_CHECKING:
 
     from app_framework.backup.schedule import BackupSchedule
     from app_framework.database.feeding.table_feed import TableFeed
-    from app_framework.documents.autoconfigure import DocumentTables
     from app_framework.documents.databases import DocumentDatabases
     from app_framework.documents.tasks.ongoing_task import TaskSource
     from app_framework.documents.tasks.table_tasks import TableTasks
+    from app_framework.storage.autoconfigure import DocumentTables
 
 lazy_exports(
     globals(),
@@ -44,7 +44,7 @@ lazy_exports(
         "starlette.responses": ["Response"],
         "app_framework.backup.schedule": ["BackupSchedule"],
         "app_framework.database.feeding.table_feed": ["TableFeed"],
-        "app_framework.documents.autoconfigure": ["DocumentTables"],
+        "app_framework.storage.autoconfigure": ["DocumentTables"],
         "app_framework.documents.databases": ["DocumentDatabases"],
         "app_framework.documents.tasks.ongoing_task": ["TaskSource"],
         "app_framework.documents.tasks.table_tasks": ["TableTasks"],
@@ -232,7 +232,7 @@ class _Feeds:
     def _find_owners(self) -> Sequence[DocumentTables | TableTasks]:
         if self._context.is_late(DOCUMENTS):
             return ()
-        from app_framework.documents.autoconfigure import DocumentTables
         from app_framework.documents.tasks.table_tasks import TableTasks
+        from app_framework.storage.autoconfigure import DocumentTables
 
         return [*self._context.all(DocumentTables), *self._context.all(TableTasks)]

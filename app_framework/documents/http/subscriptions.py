@@ -18,8 +18,9 @@ from typing_extensions import TypedDict
 
 from app_framework._internal.text.json_text import write
 from app_framework.documents.http.replica_routes import AnyMemberRoute, DatabaseRoute
-from app_framework.documents.http.requests import DeletedName, Document, DocumentSelection, Name, text_response
+from app_framework.documents.http.requests import Document, DocumentSelection, Name, text_response
 from app_framework.documents.tasks.subscriptions import BATCH, QUERY_KEYS, SILENCE_S, Subscriptions
+from app_framework.storage.names import DeletedName
 from app_framework.web.api_docs.openapi import about, answers
 from app_framework.web.autowired import Autowired
 from app_framework.web.content.bodies import json_response

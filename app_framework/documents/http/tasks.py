@@ -22,7 +22,7 @@ from app_framework.cluster.http.forwarder import DatabaseForwarder
 from app_framework.documents.errors import DocumentTooLargeError
 from app_framework.documents.http.attachments import BINARY
 from app_framework.documents.http.replica_routes import AnyMemberRoute, DatabaseRoute, find_forwarder
-from app_framework.documents.http.requests import Databases, DeletedName, DocumentSelection, Name, Vector, text_response
+from app_framework.documents.http.requests import Databases, DocumentSelection, Name, Vector, text_response
 from app_framework.documents.tasks.dead_letters import Undelivered
 from app_framework.documents.tasks.definition import ATTEMPTS, ATTEMPTS_MAX, SIZE, SIZE_MAX, hide_secrets
 from app_framework.documents.tasks.errors import ReplicationPageError
@@ -30,6 +30,7 @@ from app_framework.documents.tasks.ongoing_task import OngoingTasks
 from app_framework.documents.tasks.record import TaskRecord
 from app_framework.documents.tasks.replication_receiver import check_replica, take_page
 from app_framework.documents.tasks.runner import DatabaseTasks
+from app_framework.storage.names import DeletedName
 from app_framework.web.access import access_of
 from app_framework.web.api_docs.openapi import BINARY as FILE, about, answers, check_query_string
 from app_framework.web.autowired import Autowired

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
-from app_framework.documents.errors import DatabaseChangeError
 from app_framework.documents.placement.record import DatabaseRecord, loads
 from app_framework.documents.storage.database_file import new_log_id
+from app_framework.storage.errors import DatabaseChangeError
 
 
 class DatabaseNodes:

@@ -10,20 +10,18 @@ This module does no I/O. Every change returns a new record, which is written by 
 from __future__ import annotations
 
 import json
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
 from app_framework.cluster.state.view import Decision
-from app_framework.documents.errors import DatabaseChangeError, NotAReplicaError
+from app_framework.documents.errors import NotAReplicaError
+from app_framework.storage.errors import DatabaseChangeError
 
 FORMAT = 1
 PREFIX = "documents.databases"
 """The prefix of the keys of all records."""
-NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}\Z")
-"""The names that databases can have."""
 
 DECISIONS_MAX = 20
 """The number of decisions of the supervisor that a record keeps."""

@@ -11,6 +11,7 @@ from typing import Any
 
 from app_framework._internal.files.disk import replace_file
 from app_framework.documents.placement.record import DatabaseRecord
+from app_framework.storage.records import decode_record, encode_record
 
 _logger = logging.getLogger("app_framework.documents.record_file")
 
@@ -50,18 +51,12 @@ def write_records(folder: Path, known: KnownRecords) -> None:
     stored = {
         "format": FORMAT,
         "cluster": known.cluster,
-        "records": _encode_records(known.records.values()),
-        "strangers": _encode_records(known.conflicting.values()),
+        "records": [encode_record(record) for record in known.records.values()],
+        "strangers": [encode_record(record) for record in known.conflicting.values()],
     }
     replace_file(folder / NAME, json.dumps(stored).encode())
 
 
-def _encode_records(records: Iterable[DatabaseRecord]) -> list[dict[str, Any]]:
-    return [{"revision": record.revision, "record": json.loads(record.to_bytes())} for record in records]
-
-
 def _decode_records(stored: Iterable[Mapping[str, Any]]) -> dict[str, DatabaseRecord]:
-    records = [
-        DatabaseRecord.from_bytes(json.dumps(document["record"]).encode(), document["revision"]) for document in stored
-    ]
+    records = [decode_record(DatabaseRecord, document) for document in stored]
     return {record.name: record for record in records}

@@ -37,8 +37,9 @@ from app_framework._internal.system.durability import set_synchronous
 from app_framework.documents.model.query import parse_path
 from app_framework.documents.search.sql import Elements, Parameters, add_functions, sort_terms, value_of
 from app_framework.documents.storage.database_file import PARTITION, DatabaseFile
-from app_framework.storage.free_space import SHRINKABLE, prepare_release, release_space
+from app_framework.storage.free_space import SHORT_LOG, SHRINKABLE, release_space
 from app_framework.storage.soundness import DamagedFileError
+from app_framework.storage.upgrades import make_shrinkable
 
 FORMAT = 1
 """The format of the tables. Files of another one are made again."""
@@ -221,7 +222,8 @@ class DocumentIndexes:
             connection.execute(SHRINKABLE)  # has no effect on an existing file
             connection.execute("PRAGMA journal_mode=WAL")
             set_synchronous(connection, "NORMAL")
-            prepare_release(connection)
+            connection.execute(SHORT_LOG)
+            make_shrinkable(connection)
             add_functions(connection)
             if size_of(self.path) <= CHECKED_AT_START_BYTES and (damage := check_pages(connection)):
                 raise sqlite3.DatabaseError(f"the file of the indexes {damage}")

@@ -22,12 +22,7 @@ from functools import partial
 from typing import ParamSpec, TypeVar
 
 from app_framework._internal.text.json_text import quoted
-from app_framework.documents.errors import (
-    CursorExpiredError,
-    DatabaseFileError,
-    DocumentQueryTimeoutError,
-    TextIndexBehindError,
-)
+from app_framework.documents.errors import CursorExpiredError, DocumentQueryTimeoutError, TextIndexBehindError
 from app_framework.documents.model.query import ID, LAST_MODIFIED, METADATA, DocumentQuery
 from app_framework.documents.search.cursors import Cursor
 from app_framework.documents.search.index_file import TEXT, DocumentIndexes, Index, IndexView
@@ -36,6 +31,7 @@ from app_framework.documents.search.relevance import Ranking, TextStatistics
 from app_framework.documents.search.sql import SQLITE_MIN, Parameters, add_functions, in_collection, value_of
 from app_framework.documents.storage.database_file import CONFLICTED, PARTITION, DatabaseFile
 from app_framework.documents.storage.document import metadata_text, time_text, with_metadata
+from app_framework.storage.errors import DatabaseFileError
 
 P = ParamSpec("P")
 T = TypeVar("T")

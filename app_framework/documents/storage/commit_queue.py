@@ -7,9 +7,9 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from typing import Any, TypeVar
 
-from app_framework.documents.errors import DatabaseWriteError, TooManyWritesError
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.storage.database_file import Change, DatabaseFile
+from app_framework.storage.errors import DatabaseWriteError, TooManyWritesError
 
 T = TypeVar("T")
 

@@ -39,8 +39,6 @@ from app_framework._internal.system.durability import set_synchronous
 from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import (
     ConcurrencyError,
-    DatabaseFileError,
-    DatabaseWriteError,
     DocumentExistsError,
     DocumentTooLargeError,
     InvalidDocumentError,
@@ -60,9 +58,11 @@ from app_framework.documents.storage.attachments import (
 from app_framework.documents.storage.number_gaps import NumberGaps
 from app_framework.documents.storage.receipts import Receipt, WriteAttempt, WrittenVersion, add_receipt, find_receipts
 from app_framework.errors import UserError
+from app_framework.storage.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_sentinel import FileSentinel, new_text
-from app_framework.storage.free_space import SHRINKABLE, prepare_release
+from app_framework.storage.free_space import SHORT_LOG, SHRINKABLE
 from app_framework.storage.soundness import Soundness
+from app_framework.storage.upgrades import make_shrinkable
 
 FORMAT = 1
 """The format of the tables. A newer one is refused, an older one is migrated."""
@@ -310,7 +310,8 @@ class DatabaseFile:
                 self._writer.execute(f"PRAGMA wal_autocheckpoint={CHECKPOINT_PAGES}")
                 self._meta = dict(self._writer.execute("SELECT name, value FROM meta"))
                 self._check_format()
-                prepare_release(self._writer)
+                self._writer.execute(SHORT_LOG)
+                make_shrinkable(self._writer)
                 self._reader = self.connect()
                 opened.pop_all()
         except sqlite3.Error as error:

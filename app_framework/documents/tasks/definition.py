@@ -16,9 +16,9 @@ from typing import Any, Literal
 from urllib.parse import urlsplit
 
 from app_framework.documents.model.query import DocumentQuery
-from app_framework.documents.placement.record import NAME
 from app_framework.documents.tasks.errors import TaskChangeError
 from app_framework.errors import near_matches
+from app_framework.storage.names import NAME
 
 TaskKind = Literal["replication", "etl"]
 

@@ -29,9 +29,7 @@ from app_framework.cluster.errors import ConflictError, UnknownOutcomeError
 from app_framework.cluster.store.records import follow_records, write_record
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.errors import explain_name
 from app_framework.documents.model.change_vector import ChangeVector
-from app_framework.documents.placement.record import NAME
 from app_framework.documents.search.results import in_query_thread
 from app_framework.documents.tasks.dead_letters import PREFIX as UNDELIVERED, RefusedDocument, Undelivered
 from app_framework.documents.tasks.definition import (
@@ -52,6 +50,7 @@ from app_framework.documents.tasks.subscription_reader import Wanted, count_new
 from app_framework.documents.tasks.subscriptions import COUNTING_S
 from app_framework.documents.tasks.webhook import WebhookSender
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, near_matches
+from app_framework.storage.names import NAME, explain_name
 from app_framework.storage.waiting import WaitingStorage
 
 _logger = logging.getLogger("app_framework.documents.database_tasks")

@@ -17,8 +17,8 @@ from app_framework._internal.system.durability import set_synchronous
 from app_framework.backup.errors import DamagedBackupError, InvalidPositionError, RestoreTargetError
 from app_framework.backup.positions import Number, Text, check_position
 from app_framework.backup.source import BackupContent
-from app_framework.documents.errors import DatabaseExistsError
 from app_framework.errors import ServiceUnavailableError
+from app_framework.storage.errors import DatabaseExistsError
 from app_framework.tables.errors import EntryValueError
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.operations import REQUEST_PREFIX, RESTORING, EntryRow, encoded

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import sqlite3
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
@@ -24,10 +25,11 @@ from app_framework.cluster.store.majority import check_majority
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.documents.backup.source import DocumentBackups, open_scratch_databases
 from app_framework.documents.databases import DocumentDatabases
-from app_framework.documents.errors import DatabaseExistsError, DatabaseSettingsError
+from app_framework.documents.errors import DatabaseSettingsError
 from app_framework.errors import ServiceUnavailableError
 from app_framework.storage.deletion import list_deleted_ids
-from app_framework.tables.available_table import database_of
+from app_framework.storage.errors import DatabaseExistsError
+from app_framework.tables.available_table import AvailableTables, database_of
 from app_framework.tables.backup.content import is_free, merge_entries, read_entries, write_entries
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.record import TableSettings
@@ -184,4 +186,9 @@ def _permit(name: str) -> str:
 
 
 def _open_scratch_tables(folder: Path, databases: DocumentDatabases) -> KeyedTables:
-    return KeyedTables("check", folder / "tables", lambda: LocalConsensusStore(None), databases=databases)
+    return KeyedTables(
+        "check",
+        folder / "tables",
+        lambda: LocalConsensusStore(None),
+        available=functools.partial(AvailableTables, databases=databases),
+    )

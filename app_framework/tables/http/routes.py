@@ -17,8 +17,8 @@ from fastapi.routing import APIRoute
 from starlette.requests import Request
 from starlette.responses import Response
 
-from app_framework.documents.http.requests import DeletedName
 from app_framework.errors import near_matches
+from app_framework.storage.names import DeletedName
 from app_framework.tables.access.checks import (
     BODY_BYTES_MAX,
     FIELDS,

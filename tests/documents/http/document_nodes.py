@@ -8,6 +8,7 @@ with document_nodes(tmp_path, "a", "b") as nodes:
 from __future__ import annotations
 
 import asyncio
+import functools
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +36,7 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Messenger
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.tables.autoconfigure import KeyedTableService
+from app_framework.tables.available_table import AvailableTables
 from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.testing import ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
@@ -216,7 +218,7 @@ def _databases(
                 messenger=messenger,
                 nodes=lambda: list(cluster.members),
                 leads=lambda: name == next(iter(cluster.members)),
-                databases=databases,
+                available=functools.partial(AvailableTables, databases=databases),
             )
 
         @bean

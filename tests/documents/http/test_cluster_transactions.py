@@ -11,7 +11,7 @@ import pytest
 
 from app_framework.documents.autoconfigure import DocumentsAutoConfiguration
 from app_framework.documents.database import DocumentDatabase
-from app_framework.documents.errors import DatabaseWriteError
+from app_framework.storage.errors import DatabaseWriteError
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 from tests.documents.http.document_nodes import until

@@ -17,8 +17,9 @@ import httpx
 import pytest
 
 from app_framework.client import ConcurrencyError, DocumentStore
-from app_framework.documents.errors import DatabaseWriteError, InvalidDocumentError, UnknownDocumentError
+from app_framework.documents.errors import InvalidDocumentError, UnknownDocumentError
 from app_framework.documents.storage.database_file import Page, Pull
+from app_framework.storage.errors import DatabaseWriteError
 from tests.client.documents.network import Network
 from tests.documents.http.document_nodes import ALONE, LOCAL, DocumentCluster, document_nodes, until
 

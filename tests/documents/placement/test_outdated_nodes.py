@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.documents.errors import DatabaseChangeError
+from app_framework.storage.errors import DatabaseChangeError
 from app_framework.testing.virtual_time import run_virtually
 from tests.tables.hive import do, hive, value
 

@@ -12,13 +12,7 @@ import pytest
 from app_framework.cluster.errors import UnknownOutcomeError
 from app_framework.cluster.state.registry import KEY, Member, Registry
 from app_framework.cluster.store.sqlite import LocalConsensusStore
-from app_framework.documents.errors import (
-    DatabaseChangeError,
-    DatabaseExistsError,
-    DatabaseUnavailableError,
-    UnclearRestoreError,
-    UnknownDatabaseError,
-)
+from app_framework.documents.errors import DatabaseUnavailableError, UnclearRestoreError, UnknownDatabaseError
 from app_framework.documents.placement.record import PREFIX, DatabaseRecord
 from app_framework.documents.placement.supervisor import ReplicaProposal
 from app_framework.documents.storage.database_file import DatabaseFile
@@ -26,6 +20,7 @@ from app_framework.documents.storage.document import change_of
 from app_framework.documents.tasks.subscriptions import Subscriptions
 from app_framework.documents.transactions.cluster_transactions import ClusterTransactions
 from app_framework.documents.transactions.compare_exchange import CompareExchange
+from app_framework.storage.errors import DatabaseChangeError, DatabaseExistsError
 from app_framework.testing.virtual_time import run_virtually, until
 from tests.documents.nodes import ADA, Nodes, body, virtually
 from tests.running_folder import copy_running_folder

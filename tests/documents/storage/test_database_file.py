@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.documents.errors import DatabaseWriteError, InvalidDocumentError
+from app_framework.documents.errors import InvalidDocumentError
 from app_framework.documents.model.change_vector import EMPTY, ChangeVector
 from app_framework.documents.model.versions import Version
 from app_framework.documents.replication.link import LinkState
@@ -17,6 +17,7 @@ from app_framework.documents.storage.batch import changes_of
 from app_framework.documents.storage.commit_queue import CommitQueue
 from app_framework.documents.storage.database_file import Change, ChangedDocument, DatabaseFile, Page, new_log_id
 from app_framework.documents.storage.document import change_of
+from app_framework.storage.errors import DatabaseWriteError
 from app_framework.storage.file_sentinel import FileSentinel
 from app_framework.storage.soundness import DamagedFileError
 from app_framework.tables.file import TableFile
