@@ -31,9 +31,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from app_framework.database.errors import ResultTooLargeError
+from app_framework.database.errors import ResultTooLargeError, WriteRefusedError as WriteRefusedError
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError, with_near
-from app_framework.olap.errors import WriteRefusedError as WriteRefusedError
 
 MEMBERS_SHOWN_MAX = 5
 

@@ -202,17 +202,6 @@ class IncompleteAnswerError(ServiceUnavailableError):
         return f"{describe_warnings(self.missing)} {self.action}"
 
 
-@dataclass(eq=False)
-class WriteRefusedError(UserError):
-    """Raised when a write through a cube is refused."""
-
-    sentence: str
-    code: str = "INVALID_REQUEST"
-
-    def __str__(self) -> str:
-        return self.sentence
-
-
 def refuse_fresh(branch: str) -> QueryError:
     """Return the error for `fresh` in a branch that stays at its version."""
     text = f"branch {branch!r} does not follow master, so it follows no source. Leave out `fresh` or `branch`."

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from app_framework.database.errors import UnknownTableError
+from app_framework.database.errors import UnknownTableError, WriteRefusedError
 from app_framework.errors import near_matches
 from app_framework.olap.cube import Cube
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.olap.manager import Manager
-from app_framework.olap.protected_tables import tables_behind
+from app_framework.olap.model.reached_tables import tables_behind
 
 
 def check_local_write(manager: Manager, cube: str, table: str, node: str | None) -> Cube:

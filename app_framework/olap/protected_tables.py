@@ -1,23 +1,19 @@
-"""The tables behind cubes with rules, and the cubes without rules that would show the same rows."""
+"""The cubes without rules that would show the rows of a cube with rules."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
 from app_framework.files.source_file import is_remote
-from app_framework.olap.model.calculation import Lookup
-from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
-from app_framework.olap.model.dimension import MaxDefault
+from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
+from app_framework.olap.model.reached_tables import Origins, add_copies, list_looked_up, tables_behind
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import Table
     from app_framework.database.properties import DatabaseProperties
-
-Origins = Mapping[str, Collection[str]]
-"""The files, collections or queries from which each table is filled. Tables that share one have the same rows."""
 
 
 def table_origins(properties: DatabaseProperties, tables: Iterable[Table]) -> Origins:
@@ -31,12 +27,6 @@ def table_origins(properties: DatabaseProperties, tables: Iterable[Table]) -> Or
         elif table.name in properties.tables and (source := properties.tables[table.name].source):
             found[table.name] = {str([source.documents, source.engine, source.table, source.database, source.sql])}
     return found
-
-
-def tables_behind(model: CubeModel, origins: Origins) -> set[str]:
-    """Return the tables that queries of a cube can reach, and the other tables with the same rows."""
-    joined = {join.table.name for join in model.joins.joins.values()}
-    return _add_copies(joined | list_looked_up(model.measures.values()) | list_marker_tables(model), origins)
 
 
 def unruled_cubes(
@@ -60,7 +50,7 @@ def unruled_cubes(
     described = {model.joins.joins[path].table.name for level in model.levels for path in level.joins}
     described |= list_looked_up(model.measures.values())
     for other in others:
-        shared = tables_behind(other, origins) & facts or _add_copies({other.joins.base.name}, origins) & described
+        shared = tables_behind(other, origins) & facts or add_copies({other.joins.base.name}, origins) & described
         if shared:
             table = min(shared)
             copy = "" if table in tables_behind(other, {}) else "a table with the same source as "
@@ -70,19 +60,3 @@ def unruled_cubes(
                 f" {{cube: {other.name}, groups: '*'}}."
             )
             yield other.name, ModelProblem(("security", "cube-rules"), "UNRESTRICTED_CUBE", text)
-
-
-def list_looked_up(measures: Iterable[Measure]) -> set[str]:
-    """Return the tables in which some measures look up values."""
-    calculations = (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
-    return {calculation.table for calculation in calculations if isinstance(calculation, Lookup)}
-
-
-def list_marker_tables(model: CubeModel) -> set[str]:
-    """Return the tables from which slicing hierarchies read their defaults."""
-    return {hierarchy.default.table for hierarchy in model.hierarchies if isinstance(hierarchy.default, MaxDefault)}
-
-
-def _add_copies(tables: set[str], origins: Origins) -> set[str]:
-    places = {place for table in tables for place in origins.get(table, ())}
-    return tables | {table for table, own in origins.items() if not places.isdisjoint(own)}

@@ -21,7 +21,7 @@ from app_framework.olap.cube import Cube
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import CalculatedMeasure, built_on
 from app_framework.olap.model.definition import AggregatesDefinition, CubeDefinition, LevelDefinition, OrderDefinition
-from app_framework.olap.protected_tables import list_marker_tables
+from app_framework.olap.model.reached_tables import list_marker_tables
 from app_framework.verify.naive_model import TIMES
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from app_framework.distribution.copies.cube_copies import list_common_nodes
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
 from app_framework.distribution.placement.tables import refuse_table
 from app_framework.errors import near_matches
-from app_framework.olap.protected_tables import tables_behind
+from app_framework.olap.model.reached_tables import tables_behind
 
 if TYPE_CHECKING:
     from app_framework.database import Database

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework.olap.access.own_rows import OwnMembers, OwnRows, track_members
-from app_framework.olap.protected_tables import tables_behind
+from app_framework.olap.model.reached_tables import tables_behind
 
 if TYPE_CHECKING:
     from app_framework.database import Database

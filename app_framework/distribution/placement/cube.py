@@ -23,7 +23,7 @@ from app_framework.distribution.placement.routing import Placement
 from app_framework.distribution.placement.tables import refuse_table
 from app_framework.distribution.protocol.contribution import Edition
 from app_framework.distribution.query_cube import QueryCube
-from app_framework.olap.protected_tables import list_looked_up
+from app_framework.olap.model.reached_tables import list_looked_up
 
 if TYPE_CHECKING:
     from app_framework.database import Database

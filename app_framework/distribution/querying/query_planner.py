@@ -22,9 +22,9 @@ from app_framework.olap.errors import (
 )
 from app_framework.olap.execution.slice_defaults import resolve_defaults
 from app_framework.olap.long_queries import is_long
+from app_framework.olap.model.reached_tables import list_looked_up
 from app_framework.olap.partial.plan_splitter import Split, push_limit, split
 from app_framework.olap.planner.plan import QueryPlan, plan_cell, plan_members, plan_query
-from app_framework.olap.protected_tables import list_looked_up
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry

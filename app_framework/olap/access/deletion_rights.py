@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from app_framework.database.errors import WriteRefusedError
 from app_framework.olap.access.restricted_model import readable_model
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.olap.model.hidden_columns import list_unused_columns
 from app_framework.security.cube_rules import WHOLE
 from app_framework.security.principal import Principal, Role

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from app_framework.olap.errors import QueryError, QueryProblem, WriteRefusedError
+from app_framework.database.errors import WriteRefusedError
+from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.security.changes import Author, DataChange, check_change
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.errors import ForbiddenError, RestrictedChangeError, UnauthenticatedError, ViewerRouteError

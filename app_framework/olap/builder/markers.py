@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.model.retention_period import RetentionAnchor
 from app_framework.errors import near_matches
 from app_framework.olap.model.dimension import MaxDefault
-from app_framework.olap.protected_tables import tables_behind
+from app_framework.olap.model.reached_tables import tables_behind
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import TableSchema

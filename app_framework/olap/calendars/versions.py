@@ -16,7 +16,7 @@ from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, uses_of
-from app_framework.olap.relative_dates import has_periods
+from app_framework.olap.model.nested_filters import has_periods
 
 if TYPE_CHECKING:
     from app_framework.database import Database

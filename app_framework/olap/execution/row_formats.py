@@ -15,7 +15,8 @@ from typing import IO, Literal, Protocol, TypeGuard, get_args
 
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.json_text import has_more_values
-from app_framework.database.errors import InvalidRowsError
+from app_framework.database.errors import InvalidRowsError, WriteRefusedError
+from app_framework.database.incoming.arrow_formats import read_ipc, read_parquet
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import UserError, near_matches
@@ -23,7 +24,6 @@ from app_framework.files.formats import FORMATS, FileFormat
 from app_framework.files.parsing.csv_layout import known_names
 from app_framework.files.parsing.json_rows import ROW_CHARS_MAX, JsonDocument, LargeRowError
 from app_framework.files.settings import RECOGNISED, FileSettings
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.olap.execution.unpacked_size import UnpackedLimit
 
 RowFormat = Literal["json", "ndjson", "csv", "arrow", "parquet"]
@@ -103,10 +103,8 @@ def read_rows(file: IO[bytes], row_format: RowFormat, table: TableSchema, limit:
             with suppress(RowFormatError):  # the commit raises it, as for a large file
                 return Insert(table.name, [*read_json(io.BytesIO(content[file.tell() :]))])
         return Insert(table.name, read_json(file))
-    from app_framework.olap.execution import arrow
-
     try:
-        read = arrow.read_parquet if row_format == "parquet" else arrow.read_ipc
+        read = read_parquet if row_format == "parquet" else read_ipc
         return Insert(table.name, read(file, limit))
     except ModuleNotFoundError as error:  # the starter `database` has no pyarrow
         reason = f"cannot be read without {error.name}. Install it on the node with: pip install {error.name}"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from app_framework.database.commits.commit_log import Sender
+from app_framework.database.errors import WriteRefusedError
 from app_framework.olap.cube import Cube
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.security.changes import Author, DataChange
 
 if TYPE_CHECKING:

@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.tabular.values import ValueRefusedError, value_reader
 from app_framework.database import TableSchema
-from app_framework.database.errors import InvalidRowsError
+from app_framework.database.errors import InvalidRowsError, WriteRefusedError
 from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.schema import is_logged
 from app_framework.olap import delete_where
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.studio.scenarios.rows import TextRow, count_equal, match_rows, pick_values
 
 if TYPE_CHECKING:

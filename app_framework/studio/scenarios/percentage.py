@@ -8,7 +8,7 @@ from decimal import ROUND_HALF_UP, Context, Decimal, localcontext
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework.database import TableSchema
-from app_framework.olap.errors import WriteRefusedError
+from app_framework.database.errors import WriteRefusedError
 from app_framework.studio.scenarios.edits import Edit
 from app_framework.studio.scenarios.rows import TextRow
 

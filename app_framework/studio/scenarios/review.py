@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from app_framework._internal.tabular.quoting import quote
 from app_framework._internal.tabular.version_columns import ID
 from app_framework.database import TableSchema
+from app_framework.database.errors import WriteRefusedError
 from app_framework.database.versions.approval import find_changes, select_records
 from app_framework.database.versions.branch_differences import find_difference
 from app_framework.database.versions.branches import NO_ROW
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.studio.scenarios.percentage import EXACT, add_texts
 from app_framework.studio.scenarios.rows import TextRow, describe_table, pick_values, read_texts
 

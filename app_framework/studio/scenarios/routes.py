@@ -15,9 +15,9 @@ from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
 
+from app_framework.database.errors import WriteRefusedError
 from app_framework.errors import UserError
 from app_framework.olap import Manager
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.olap.http.section import CUBES_PAGE
 from app_framework.security.changes import DataChange
 from app_framework.studio.scenarios.edits import Edit, refuse_stale

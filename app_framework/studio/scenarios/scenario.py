@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Branch, Commit, Database
-from app_framework.database.errors import NoSuchBranchError, ReadOnlyTableError
+from app_framework.database.errors import NoSuchBranchError, ReadOnlyTableError, WriteRefusedError
 from app_framework.database.model.changes import Delete
 from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of
 from app_framework.database.versions.branches import MASTER, Overlay
 from app_framework.database.versions.version import Ledger
 from app_framework.errors import UserError
 from app_framework.olap import Manager
-from app_framework.olap.errors import WriteRefusedError
 from app_framework.security.changes import DataChange
 from app_framework.studio.scenarios.edits import Edit, plan_commit, refuse_stale
 from app_framework.studio.scenarios.percentage import ScaledRows, scale_column

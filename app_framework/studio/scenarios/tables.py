@@ -9,7 +9,7 @@ from app_framework.database import Database, TableSchema
 from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of
 from app_framework.olap import Manager
 from app_framework.olap.cube import Cube
-from app_framework.olap.protected_tables import list_looked_up, tables_behind
+from app_framework.olap.model.reached_tables import list_looked_up, tables_behind
 from app_framework.web.access import AccessCheck
 
 

@@ -7,9 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from app_framework._internal.current_user import acting_as
+from app_framework.database.errors import WriteRefusedError
 from app_framework.olap.access.caller import UnknownUserError, find_caller
 from app_framework.olap.access.user_changes import check_user_change
-from app_framework.olap.errors import QueryError, WriteRefusedError
+from app_framework.olap.errors import QueryError
 from app_framework.security import AccessRule, AccessRules, Principal, Role
 from app_framework.security.changes import DataChange
 from app_framework.security.cube_rules import CubeRule, CubeRules

@@ -1,0 +1,1 @@
+"""Explanations of why a measure changed between two periods."""
