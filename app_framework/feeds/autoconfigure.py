@@ -33,11 +33,11 @@ from app_framework.messaging.properties import MessagingProperties, messenger_ty
 from app_framework.messaging.subject import matches
 
 if TYPE_CHECKING:
+    from app_framework.database.incoming.row_formats import RowFormat
     from app_framework.feeds.directory import DirectoryFeed
     from app_framework.feeds.feed import Feed, FeedState
     from app_framework.feeds.health import FeedsHealth
     from app_framework.feeds.subject import SubjectFeed
-    from app_framework.olap.execution.row_formats import RowFormat
 
 lazy_exports(
     globals(),
@@ -46,7 +46,7 @@ lazy_exports(
         "app_framework.feeds.feed": ["Feed", "FeedState"],
         "app_framework.feeds.health": ["FeedsHealth"],
         "app_framework.feeds.subject": ["SubjectFeed"],
-        "app_framework.olap.execution.row_formats": ["RowFormat"],
+        "app_framework.database.incoming.row_formats": ["RowFormat"],
     },
 )
 

@@ -8,12 +8,12 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import cast
 
+from app_framework.database.incoming.row_formats import RowFormat, RowFormatError, read_rows
+from app_framework.database.incoming.unpacked_size import UnpackedLimit
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert, OnError
 from app_framework.database.model.columns import is_arrow
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import FrameworkError, UserError
-from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, read_rows
-from app_framework.olap.execution.unpacked_size import UnpackedLimit
 
 UNREADABLE_NUMBER = "has a number whose exponent is too long"
 """The reason for refusing rows with a number such as 1e99999999999999999999."""

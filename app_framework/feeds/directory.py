@@ -18,6 +18,7 @@ from typing import IO, TYPE_CHECKING, Literal, cast
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.database import Database
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
+from app_framework.database.incoming.row_formats import RowFormat, RowFormatError, is_row_format, read_rows
 from app_framework.database.model.changes import Commit, Insert, OnError
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.receipt import Receipt
@@ -30,7 +31,6 @@ from app_framework.feeds.former_names import FeedLocation, adopt_receipts
 from app_framework.files.compression import compression_of
 from app_framework.files.formats import FileFormat, format_of
 from app_framework.files.settings import RECOGNISED, FileSettings
-from app_framework.olap.execution.row_formats import RowFormat, RowFormatError, is_row_format, read_rows
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -9,10 +9,10 @@ from pydantic import model_validator
 
 from app_framework.boot import ConfigPath, ConfigProperties, DataSize, Duration, Field
 from app_framework.boot.config.properties import format_size
+from app_framework.database.incoming.row_formats import ROW_FORMATS
 from app_framework.database.properties import FileProperties, RetentionPeriod
 from app_framework.feeds import defaults
 from app_framework.files.formats import FileFormat
-from app_framework.olap.execution.row_formats import ROW_FORMATS
 
 _OF_DIRECTORIES = ("pattern", "order", "afterwards", "keep", "interval", "max_files", *FileProperties.model_fields)
 _OF_SUBJECTS = ("messenger", "queue_group", "max_rows", "max_delay", "max_messages", "max_bytes")

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from app_framework._internal.recent import RecentValues
 from app_framework.database.database import Database
 from app_framework.database.errors import InvalidRowsError, TooManyCommitsError
+from app_framework.database.incoming.row_formats import RowFormat
 from app_framework.database.model.changes import Insert, OnError
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
@@ -27,7 +28,6 @@ from app_framework.feeds.feed import FeedState
 from app_framework.messaging.messenger import Messenger
 from app_framework.messaging.service import Call, Service
 from app_framework.messaging.typed.headers import ID_HEADER, OPTIONAL_HEADER, TYPE_HEADER, read_event_id
-from app_framework.olap.execution.row_formats import RowFormat
 
 _logger = logging.getLogger(__name__)
 

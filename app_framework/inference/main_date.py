@@ -19,8 +19,8 @@ from app_framework.inference.model import InferredCube, ReferredTable, TableRole
 from app_framework.inference.profile import Reader
 from app_framework.inference.references import FoundReference
 from app_framework.inference.roles import ColumnRole, Use
-from app_framework.olap.date_levels import read_named_part
 from app_framework.olap.model.definition import HierarchyDefinition
+from app_framework.olap.periods.date_levels import read_named_part
 
 NO_DATE = "(none)"
 """The choice of no main date. No inferred level has such a name."""

@@ -17,9 +17,9 @@ from app_framework.inference.field_names import NAME_CHARS_MAX, FieldNames, choo
 from app_framework.inference.hierarchies import Hierarchy, find_hierarchies
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile
 from app_framework.inference.roles import SPREADSHEET_DATE, ColumnRole, Use, find_roles, find_stem
-from app_framework.olap.date_levels import read_named_part
 from app_framework.olap.model.calendar import STANDARD
 from app_framework.olap.model.definition import CubeDefinition, read_cube
+from app_framework.olap.periods.date_levels import read_named_part
 
 PERCENTAGES = "written with a percent sign"
 DECIMALS_MAX = 12

@@ -21,6 +21,7 @@ from app_framework.mcp.cube_search import fold_text
 from app_framework.olap import CellSet, CubeQuery, Manager, QueryError
 from app_framework.olap.errors import INVALID_QUERY, QueryProblem
 from app_framework.olap.model.level_names import named_levels
+from app_framework.olap.model.whole_days import read_bare_day, spell_out_range
 from app_framework.olap.query import (
     MEMBERS_MAX,
     AtPath,
@@ -36,7 +37,6 @@ from app_framework.olap.query import (
     member_text,
     parse_member,
 )
-from app_framework.olap.whole_days import read_bare_day, spell_out_range
 from app_framework.web.access import AccessCheck
 
 REPORTED_MAX = 5

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.olap.access.own_rows import OwnRows
     from app_framework.olap.interfaces import CubeBatch, Queryable
+    from app_framework.olap.periods.relative_dates import RelativeDates
     from app_framework.olap.query import CubeQuery
-    from app_framework.olap.relative_dates import RelativeDates
     from app_framework.security.changes import Author
 
 T = TypeVar("T")

@@ -36,9 +36,9 @@ from app_framework.client.errors import MissingLibraryError, ProblemError
 from app_framework.client.text import missing_text
 from app_framework.database.engine.result_size import PYTHON_ROWS_MAX
 from app_framework.errors import FrameworkError, UserError
+from app_framework.olap.access.local_writes import check_local_write
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem
 from app_framework.olap.freshness import catch_up, list_result_warnings
-from app_framework.olap.local_writes import check_local_write
 from app_framework.olap.scenarios.local_branches import change_local_branch, describe_change
 from app_framework.security.changes import Author, DataChange
 
@@ -262,8 +262,8 @@ class NodeCubeAccess(CubeAccess):
     async def _write(self, cube: str, write: CubeWrite, author: Author | None) -> CubeCommit:
         from app_framework.database.commits.request_keys import RequestKey, digest_write
         from app_framework.database.database import core_of
+        from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError, read_rows
         from app_framework.olap.execution.deletion import delete_where
-        from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError, read_rows
 
         forwarder = self._manager.find_forwarder(cube)
         key_owner = identify_user(self._find_key_owner())

@@ -26,8 +26,8 @@ from app_framework.olap.builder.row_formulas import split_formulas
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import TooLargeError
 from app_framework.olap.freshness import is_cacheable
+from app_framework.olap.periods.relative_dates import resolve_periods
 from app_framework.olap.query import CubeQuery
-from app_framework.olap.relative_dates import resolve_periods
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import same, without_zone
 from app_framework.verify.conditions import in_json

@@ -19,7 +19,7 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.dimension import Level
-from app_framework.olap.relative_dates import dates_of
+from app_framework.olap.periods.relative_dates import dates_of
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.arrays import NAIVE_TEMPLATES
 from app_framework.verify.calendar import NaiveCalendars

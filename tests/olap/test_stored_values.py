@@ -20,8 +20,8 @@ from app_framework._internal.tabular.datatype import _KNOWN, DataType
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.errors import InvalidRowsError
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, delete_where
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.olap.planner.cells import LIST_LONG
-from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import sample
 

@@ -22,7 +22,7 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import InvalidRowsError
 from app_framework.database.feeding.row_copy import RowCopy
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, ModelError, delete_where
-from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import DistributionTestHelper, verify
 from tests.examples import sample

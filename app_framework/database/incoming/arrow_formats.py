@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from typing import IO, TYPE_CHECKING, cast
 
 from app_framework._internal.tabular.rows import ArrowStream
-from app_framework.olap.execution.unpacked_size import (
+from app_framework.database.incoming.unpacked_size import (
     BATCH_ROWS_MAX,
     UnpackedLimit,
     UnpackedSize,

@@ -11,7 +11,7 @@ from app_framework.distribution.copies.messages import Read, keep_own_version
 from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.olap.access.reads import READS, CubeProxy, find_request
 from app_framework.olap.base_cube import BaseCube, as_base
-from app_framework.olap.relative_dates import RelativeDates, dates_of
+from app_framework.olap.periods.relative_dates import RelativeDates, dates_of
 from app_framework.security.cube_rules import WHOLE, ReadablePart
 
 if TYPE_CHECKING:

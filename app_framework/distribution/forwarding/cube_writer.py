@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.tabular.datatype import DataType
 from app_framework.client.cube_writes import CubeCommit as CubeCommit
 from app_framework.database.errors import InvalidRowsError, ReadOnlyTableError, UnknownTableError
+from app_framework.database.incoming.row_formats import UnreadableBodyError
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.discovery.view import View, check_discovered
 from app_framework.distribution.discovery.write_record import MissedWrites
@@ -41,7 +42,6 @@ from app_framework.errors import UserError, near_matches
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.arrow import write_ipc
-from app_framework.olap.execution.row_formats import UnreadableBodyError
 from app_framework.olap.long_queries import run_off_loop
 from app_framework.olap.partial.query import PartialAnswer, Table
 from app_framework.olap.partial.tree_shapes import read_members

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from app_framework.database.errors import MemoryLimitError
+from app_framework.database.incoming.row_formats import UnreadableBodyError
 from app_framework.messaging.errors import RemoteError
-from app_framework.olap.execution.row_formats import UnreadableBodyError
 
 
 def is_refusal(error: RemoteError, kind: type[MemoryLimitError | UnreadableBodyError]) -> bool:

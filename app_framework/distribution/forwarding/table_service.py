@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING
 from app_framework._internal.tabular.quoting import names, quote
 from app_framework.database.commits.staging import BATCH, ROW, try_insert
 from app_framework.database.errors import InvalidRowsError, UnknownTableError
+from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError, is_row_format, read_rows
+from app_framework.database.incoming.unpacked_size import UnpackedLimit
 from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import MASTER
@@ -32,8 +34,6 @@ from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.files.settings import FileSettings
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
 from app_framework.olap.execution.deletion import delete_where
-from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError, is_row_format, read_rows
-from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 from app_framework.olap.partial.executor import bind
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid

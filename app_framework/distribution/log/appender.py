@@ -24,6 +24,7 @@ from app_framework.database.errors import (
     ResultTooLargeError,
     TooManyCommitsError,
 )
+from app_framework.database.incoming.row_formats import RowFormatError
 from app_framework.database.model.changes import Delete, Insert
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
@@ -37,7 +38,6 @@ from app_framework.distribution.log.requests import LogReply, LogRequest
 from app_framework.distribution.log.resolver import PackedRows, ReadChange, Resolution, Resolver, merge_inserts
 from app_framework.distribution.log.row_log import Addition, Outcome, name_outcome
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.execution.row_formats import RowFormatError
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
 if TYPE_CHECKING:

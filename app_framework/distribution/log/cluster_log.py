@@ -14,6 +14,7 @@ from app_framework._internal.concurrency.background import BackgroundTasks, wait
 from app_framework.database.errors import ModelError
 from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.feeding.table_feed import TableFeed
+from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.errors import WriteUnavailableError
@@ -37,7 +38,6 @@ from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.distribution.protocol.subjects import SubjectNames
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
-from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
 if TYPE_CHECKING:

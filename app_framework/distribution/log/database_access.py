@@ -23,6 +23,7 @@ from app_framework.database.commits.small_inserts import check_small_inserts
 from app_framework.database.database import core_of
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.errors import BranchConflictError, InvalidRowsError, NoSuchBranchError, TooManyCommitsError
+from app_framework.database.incoming.row_formats import RowFormatError
 from app_framework.database.model.changes import Change, Commit, Delete
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.reviews import Review, refuse_version
@@ -38,7 +39,6 @@ from app_framework.distribution.log.row_log import may_have_receipts
 from app_framework.distribution.log.sender import OUTCOME_TIMEOUT_S, RETRY_S
 from app_framework.distribution.log.table_feed import FAILURES_TOLERATED
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
-from app_framework.olap.execution.row_formats import RowFormatError
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

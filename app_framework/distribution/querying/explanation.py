@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework._internal.result_warnings import write_warnings
 from app_framework.distribution.discovery.description import without_members
 from app_framework.distribution.querying.scatter_gather import GatheredAnswer, NodeWork, labels_of
-from app_framework.olap.restricted_cube import without_statement
+from app_framework.olap.access.restricted_cube import without_statement
 
 if TYPE_CHECKING:
     from app_framework.distribution.discovery.view import View

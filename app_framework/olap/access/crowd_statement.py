@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, cast
 from app_framework.errors import FrameworkError
 from app_framework.olap.access.own_rows import is_plain
 from app_framework.olap.access.restricted_model import bind_rule
-from app_framework.olap.access.shared_plans import PLAIN_PARTS, has_only
 from app_framework.olap.model.aggregation import AGGREGATIONS
 from app_framework.olap.model.dimension import NATURAL, AnyOf, AnyPath, Condition, Level, Predicate, WholeDays
+from app_framework.olap.model.shared_plans import PLAIN_PARTS, has_only
 from app_framework.olap.planner.cuboids import Key
 from app_framework.olap.planner.plan import QueryPlan, TopPerGroup
 from app_framework.olap.query import In

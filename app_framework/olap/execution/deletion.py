@@ -17,6 +17,7 @@ from app_framework.database.model.schema import TableSchema
 from app_framework.errors import near_matches
 from app_framework.olap.errors import INVALID_QUERY, INVALID_REQUEST, ProblemList, QueryError, QueryProblem
 from app_framework.olap.model.dimension import JoinTree, Level, Predicate
+from app_framework.olap.model.whole_days import explain_ambiguous_day, find_ambiguous_day
 from app_framework.olap.planner.cells import BaseRows, ConditionWriter
 from app_framework.olap.query import (
     ENTRIES_MAX,
@@ -33,7 +34,6 @@ from app_framework.olap.query import (
     parse_member,
     read_filter,
 )
-from app_framework.olap.whole_days import explain_ambiguous_day, find_ambiguous_day
 
 
 def delete_where(table: TableSchema, where: Mapping[str, object]) -> Delete:

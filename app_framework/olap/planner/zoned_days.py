@@ -7,8 +7,8 @@ from dataclasses import replace
 from app_framework.olap.model.calculation import At, Filtered
 from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel
 from app_framework.olap.model.dimension import AnyOf, AnyPath, Condition, Predicate, WholeDays
+from app_framework.olap.model.whole_days import DayStart
 from app_framework.olap.query import Between, In, NotIn
-from app_framework.olap.whole_days import DayStart
 
 
 def move_days_to_zone(model: CubeModel, zone: str) -> CubeModel:

@@ -14,7 +14,7 @@ from typing import Any
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.nanoseconds import FineTimestamp
 from app_framework.database.engine.zone_rules import load_zone
-from app_framework.olap.whole_days import TIMESTAMPS, read_bare_day
+from app_framework.olap.model.whole_days import TIMESTAMPS, read_bare_day
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, arguments_of, name_of, text_of, uncast
 from app_framework.sql_endpoint.translation.constants import Constants, reads_columns
 from app_framework.sql_endpoint.translation.cube_names import CubeNames

@@ -11,7 +11,7 @@ from itertools import accumulate, pairwise
 from typing import NamedTuple
 
 from app_framework._internal.text.relative_period import span_of
-from app_framework.olap.fiscal_periods import LENGTHS
+from app_framework.olap.periods.fiscal_periods import LENGTHS
 
 DAY = timedelta(1)
 PERIODS_MAX = {"day": 92, "week": 26, "month": 72, "quarter": 60, "year": math.inf}

@@ -10,7 +10,7 @@ from itertools import groupby, pairwise
 from statistics import fmean
 
 from app_framework._internal.text.relative_period import span_of
-from app_framework.olap.date_levels import PART_VALUES
+from app_framework.olap.periods.date_levels import PART_VALUES
 from app_framework.studio.periods.coverage import DAY, DayRange
 
 UNIT_DAYS: Mapping[str, float] = {"day": 1, "week": 7, "month": 365.25 / 12, "quarter": 365.25 / 4, "year": 365.25}

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import date
 from itertools import takewhile
 
-from app_framework.olap.fiscal_periods import LENGTHS
+from app_framework.olap.periods.fiscal_periods import LENGTHS
 from app_framework.studio.periods.coverage import DAY, DayRange
 from app_framework.studio.periods.levels import UNIT_DAYS, TimeLevel
 from app_framework.studio.periods.shifts import UnitShift, move_range

@@ -12,12 +12,12 @@ from itertools import cycle
 from random import Random
 from typing import TYPE_CHECKING, Any
 
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.olap.calendars.placeholders import is_placeholder
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError
 from app_framework.olap.model.time_levels import is_above, is_truncated
 from app_framework.olap.query import CubeQuery
-from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.comparison import Difference, same
 from app_framework.verify.random_queries import CALCULATION, INNER, Topics

@@ -19,6 +19,7 @@ from app_framework.database.errors import (
     NoSuchBranchError,
     TooManyCommitsError,
 )
+from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.reviews import Review
@@ -34,7 +35,6 @@ from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import NoRespondersError, RemoteError
 from app_framework.messaging.stream import facts_of
 from app_framework.olap.errors import QueryError, QueryProblem
-from app_framework.olap.execution.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.log.small_log import PLACEMENT, PLANS, MemoryStore, run_small_node
 

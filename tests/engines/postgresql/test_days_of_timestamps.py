@@ -5,7 +5,7 @@ from datetime import date, timedelta
 
 import pytest
 
-from app_framework.olap.whole_days import RANGES_MAX
+from app_framework.olap.model.whole_days import RANGES_MAX
 from tests.engines.one_table import asked, over
 from tests.olap.whole_days import DAYS, MEASURES, TIMES, add_up, draw_filter
 

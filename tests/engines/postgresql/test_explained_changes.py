@@ -5,7 +5,7 @@ from playwright.sync_api import expect
 
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
 from app_framework.olap import Manager
-from app_framework.olap.change_explanation import ROWS_CHANGED
+from app_framework.olap.explanations.change_explanation import ROWS_CHANGED
 from app_framework.testing import Client, ContextRunner
 from tests.chromium import chromium as chromium, needs_chromium, window
 from tests.studio.pivot_page import Pivot

@@ -11,8 +11,8 @@ from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
 from app_framework.olap.access.cube_proxies import BranchGuard, CallerCubes, hiding_branches
 from app_framework.olap.access.deletion_rights import check_deletion
 from app_framework.olap.access.hidden_fields import Concealed, alike
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.olap.access.restricted_model import drillable_part, readable_model, rule_problems
-from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security import Principal
 from app_framework.security.closed_tables import ClosedBranches, ClosedTables
 from app_framework.security.cube_rules import CubeRule, CubeRules, ReadablePart, UserValues

@@ -13,8 +13,8 @@ from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.olap.execution.drillthrough import Drillthrough
-from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples, sample
 from tests.olap.access.generated_rules import RULES, Row

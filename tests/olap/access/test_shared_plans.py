@@ -7,7 +7,7 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError
-from app_framework.olap.access.shared_plans import write_query_key
+from app_framework.olap.model.shared_plans import write_query_key
 from app_framework.olap.planner import plan as planner
 from app_framework.olap.query import In
 from app_framework.security.cube_rules import AllOf, ReadablePart, UserValues

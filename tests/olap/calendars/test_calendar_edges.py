@@ -13,7 +13,7 @@ from app_framework.database import Insert
 from app_framework.distribution.model.model_publisher import publish_model
 from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import CubeQuery, QueryError
-from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper
 

@@ -16,8 +16,8 @@ import pytest
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.distribution.query_cube import ReadableQueryCube
 from app_framework.olap import CubeQuery
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.olap.model.language import FORMS
-from app_framework.olap.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper
 from app_framework.testing.nodes.distribution_nodes import RunningQuestion

@@ -10,7 +10,7 @@ from app_framework.database import Database
 from app_framework.olap.continuous import service
 from app_framework.olap.http.answer_cache import AnswerCache
 from app_framework.olap.http.streams import CubeStreams
-from app_framework.olap.relative_dates import RelativeDates
+from app_framework.olap.periods.relative_dates import RelativeDates
 from app_framework.testing.virtual_time import until
 from app_framework.web.serving.signal_pace import TenantPace
 from tests.olap.continuous.live_shops import (

@@ -7,7 +7,7 @@ import pyarrow.parquet as pq
 import pytest
 
 from app_framework.database.incoming.arrow_formats import read_parquet
-from app_framework.olap.execution.unpacked_size import UnpackedLimit
+from app_framework.database.incoming.unpacked_size import UnpackedLimit
 
 TABLE = pa.table({"id": [1, None], "item": ["tea", None], "sizes": [["s"], []]})
 

@@ -14,10 +14,10 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.database import Database, Insert, InvalidRowsError, Table
+from app_framework.database.incoming import row_formats
+from app_framework.database.incoming.row_formats import ROW_FORMATS, RowFormat, RowFormatError, read_rows
+from app_framework.database.incoming.unpacked_size import UnpackedLimit
 from app_framework.files.parsing import json_rows
-from app_framework.olap.execution import row_formats
-from app_framework.olap.execution.row_formats import ROW_FORMATS, RowFormat, RowFormatError, read_rows
-from app_framework.olap.execution.unpacked_size import UnpackedLimit
 from tests.examples import examples
 
 ROWS = [{"id": 1, "item": "tea"}, {"id": 2, "item": None}]

@@ -5,7 +5,7 @@ import pytest
 from app_framework.distribution.autoconfigure import DistributionAutoConfiguration
 from app_framework.mcp.autoconfigure import McpAutoConfiguration
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
-from app_framework.olap import change_explanation
+from app_framework.olap.explanations import change_explanation
 from app_framework.testing import Client, ContextRunner
 from tests.olap.access.couriers import call_tool
 from tests.studio.shop import AUTO

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from app_framework.olap import CubeQuery, QueryError
-from app_framework.olap.restricted_cube import ReadableCube
+from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper, verify
 

@@ -17,6 +17,7 @@ from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework._internal.text.json_text import has_more_values
 from app_framework.database.errors import InvalidRowsError, WriteRefusedError
 from app_framework.database.incoming.arrow_formats import read_ipc, read_parquet
+from app_framework.database.incoming.unpacked_size import UnpackedLimit
 from app_framework.database.model.changes import BadRow, IncomingRow, Insert
 from app_framework.database.model.schema import TableSchema
 from app_framework.errors import UserError, near_matches
@@ -24,7 +25,6 @@ from app_framework.files.formats import FORMATS, FileFormat
 from app_framework.files.parsing.csv_layout import known_names
 from app_framework.files.parsing.json_rows import ROW_CHARS_MAX, JsonDocument, LargeRowError
 from app_framework.files.settings import RECOGNISED, FileSettings
-from app_framework.olap.execution.unpacked_size import UnpackedLimit
 
 RowFormat = Literal["json", "ndjson", "csv", "arrow", "parquet"]
 ROW_FORMATS: tuple[RowFormat, ...] = get_args(RowFormat)

@@ -21,10 +21,17 @@ from app_framework._internal.recent import RecentValues
 from app_framework._internal.text.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
 from app_framework.database.engine.zone_rules import load_zone
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap.access.shared_plans import recall
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
-from app_framework.olap.coarse_ranges import (
+from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.freshness import is_cacheable
+from app_framework.olap.long_queries import is_long, run_off_loop
+from app_framework.olap.model.calculation import At
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, built_on
+from app_framework.olap.model.dimension import read_by
+from app_framework.olap.model.nested_filters import Filters, has_periods, iterate_filters
+from app_framework.olap.model.shared_plans import recall
+from app_framework.olap.periods.coarse_ranges import (
     Cover,
     DayRange,
     MemberLookup,
@@ -32,15 +39,8 @@ from app_framework.olap.coarse_ranges import (
     attach_covers,
     has_filtered_ranges,
 )
-from app_framework.olap.date_levels import DateLevels, DayLevels
-from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.fiscal_periods import FiscalCalendar
-from app_framework.olap.freshness import is_cacheable
-from app_framework.olap.long_queries import is_long, run_off_loop
-from app_framework.olap.model.calculation import At
-from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, built_on
-from app_framework.olap.model.dimension import read_by
-from app_framework.olap.model.nested_filters import Filters, has_periods, iterate_filters
+from app_framework.olap.periods.date_levels import DateLevels, DayLevels
+from app_framework.olap.periods.fiscal_periods import FiscalCalendar
 from app_framework.olap.query import Between, CubeQuery, FilterShapeError, In, is_period, read_period
 
 if TYPE_CHECKING:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from app_framework.olap.date_levels import DateLevels
 from app_framework.olap.model.cube_model import CubeModel
 from app_framework.olap.model.dimension import Level
+from app_framework.olap.periods.date_levels import DateLevels
 
 _RANKS = {"day": 0, "dayofyear": 0, "week": 1, "month": 2, "monthname": 2, "quarter": 3, "year": 4, "isoyear": 4}
 """The units and parts of a date that are periods, the shortest first. A weekday or an hour can be a reason."""

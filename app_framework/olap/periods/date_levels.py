@@ -16,7 +16,7 @@ from app_framework.olap.model.calendar import PARTS, STANDARD, read_part
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure
 from app_framework.olap.model.dimension import read_by
 from app_framework.olap.model.time_levels import is_above
-from app_framework.olap.period_members import PeriodMembers
+from app_framework.olap.periods.period_members import PeriodMembers
 from app_framework.olap.query import AtPath, Between
 
 if TYPE_CHECKING:

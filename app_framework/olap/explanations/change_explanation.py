@@ -19,17 +19,17 @@ from app_framework._internal.additivity import read_exceptions
 from app_framework._internal.result_warnings import write_warnings
 from app_framework.olap.base_cube import as_base
 from app_framework.olap.cellset import CellSet
-from app_framework.olap.compared_times import list_compared_times, list_source_levels
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.explanations.compared_times import list_compared_times, list_source_levels
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.additivity import Additivity
 from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, built_on
 from app_framework.olap.model.language import ROWS_BEHIND
+from app_framework.olap.periods.relative_dates import dates_of, pin_periods
 from app_framework.olap.planner.foreign_levels import ForeignLevels
 from app_framework.olap.query import DEFINED_MAX, is_period
-from app_framework.olap.relative_dates import dates_of, pin_periods
 
 ESTIMATED = frozenset({"avg", "formula"})
 """The kinds of measures for which the values and rows of the members show which of them have the largest effects."""

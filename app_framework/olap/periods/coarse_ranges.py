@@ -17,14 +17,14 @@ from app_framework._internal.tabular.nanoseconds import FineTimestamp
 from app_framework._internal.text.relative_period import span_of
 from app_framework.database.engine.zone_rules import load_zone
 from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
-from app_framework.olap.date_levels import PART_VALUES, DateLevels, DayLevels
 from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Filtered, Shift
 from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, NameReader, built_on
 from app_framework.olap.model.dimension import AnyOf, AnyPath, Predicate, read_by
-from app_framework.olap.period_members import DAYS_MAX, CoarseCalendar
+from app_framework.olap.model.whole_days import DayStart
+from app_framework.olap.periods.date_levels import PART_VALUES, DateLevels, DayLevels
+from app_framework.olap.periods.period_members import DAYS_MAX, CoarseCalendar
 from app_framework.olap.query import AtPath, Between, CubeQuery, In, NotIn, member_json
-from app_framework.olap.whole_days import DayStart
 
 if TYPE_CHECKING:
     from app_framework._internal.tabular.rows import Row
