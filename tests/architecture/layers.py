@@ -40,9 +40,9 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "olap": ("client", "database", "files", "security"),
     "feeds": ("database", "files", "messaging", "olap"),
     "inference": ("database", "files", "olap"),
-    "storage": ("cluster",),
+    "storage": ("cluster", "database", "messaging"),
     "documents": ("backup", "client", "cluster", "database", "messaging", "security", "storage"),
-    "tables": ("backup", "client", "cluster", "database", "documents", "messaging", "storage"),
+    "tables": ("backup", "client", "cluster", "database", "messaging", "storage"),
     "distribution": ("backup", "client", "cluster", "database", "files", "messaging", "olap", "security"),
     "sql": ("backup", "database"),
     "outbox": ("messaging", "sql"),
@@ -85,6 +85,9 @@ HTTP_MAY_IMPORT = ("boot", "security", "web")
 
 UPWARD = {"database.http": "olap", "backup.http": "cluster", "web.request_scope": "sql"}
 """The only imports of a higher layer: for rows and filters, requests to other nodes, and own engines."""
+
+NEED_DOCUMENTS = ("tables.available_table", "tables.backup", "tables.autoconfigure")
+"""The parts of `tables` that may import `documents`: the engine that stores its entries there, backups, and wiring."""
 
 BUILT_ON_BOOT = (
     "messaging.typed",
@@ -253,6 +256,8 @@ def may_import(module: Module, target: str, when: When = "at once") -> bool:
     part = ".".join(module.local_name.split(".")[:2])
     if target == UPWARD.get(part) or (part.endswith(".http") and target in HTTP_MAY_IMPORT):
         return True
+    if target == "documents" and part in NEED_DOCUMENTS:
+        return True
     if target == "boot":
         return module.package in BUILT_ON_BOOT or part in BUILT_ON_BOOT or module.connects_to_boot
     return target in MAY_IMPORT[module.package]
@@ -318,6 +323,8 @@ def page() -> str:
         "",
         "The routes and pages of a package are in its sub-package `http`, which may also import `boot`, `security` and",
         f"`web`. Only these import a higher layer: {', '.join(f'`{a}` (`{b}`)' for a, b in UPWARD.items())}.",
+        "",
+        f"Of `tables`, only {', '.join(f'`{name}`' for name in NEED_DOCUMENTS)} import `documents`.",
         "",
         "| layer | package | imports | the modules that connect it to `boot` also import |",
         "| ---: | --- | --- | --- |",
