@@ -309,6 +309,34 @@ def test_only_source_and_configuration_files_are_watched(tmp_path: Path) -> None
     assert files.changes() == [str(tmp_path / "shop" / "a.py")]
 
 
+def test_new_folders_renamed_folders_and_linked_files_are_watched(tmp_path: Path) -> None:
+    project = tmp_path / "project"
+    project.mkdir()
+    (tmp_path / "shared.env").touch()
+    (project / ".env").symlink_to(tmp_path / "shared.env")
+    files = SourceFiles(project)
+    assert files.changes() == []
+    (tmp_path / "shared.env").write_text("A=1")
+    assert files.changes() == [str(project / ".env")]
+    (project / "shop").mkdir()
+    assert files.changes() == files.changes() == []
+    (project / "shop" / "a.py").touch()
+    assert files.changes() == [str(project / "shop" / "a.py")]
+    (project / "shop").rename(project / "till")
+    assert files.changes() == [str(project / name / "a.py") for name in ("shop", "till")]
+
+
+def test_changes_are_found_if_the_system_has_no_watches_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError("OS file watch limit reached")
+
+    monkeypatch.setattr("watchfiles.main.RustNotify", refuse)
+    files = SourceFiles(tmp_path)
+    assert files.changes() == []
+    (tmp_path / "a.py").touch()
+    assert files.changes() == [str(tmp_path / "a.py")]
+
+
 def test_a_project_below_the_folder_of_python_is_watched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Such as /usr/src/app, if Python is in /usr."""
     module = ModuleType("till_of_the_project")
