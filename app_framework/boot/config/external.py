@@ -1,4 +1,4 @@
-"""Assigns environment variables, ``.env`` files and command-line arguments to the properties of the models."""
+"""Assigns variables and command-line arguments to the properties of the models."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
-from pathlib import Path
+from dataclasses import dataclass
 
+from app_framework.boot.config.env_files import EnvFile
 from app_framework.boot.config.errors import ConfigProblem
 from app_framework.boot.config.missing_starters import OWNERS, describe_unowned_variable
 from app_framework.boot.config.property_source import (
@@ -29,7 +29,6 @@ from app_framework.boot.config.property_source import (
 from app_framework.boot.config.shape import ANYTHING, Canonical, Shape, unknown_key
 from app_framework.boot.config.text_values import text_value
 from app_framework.boot.origin import Origin
-from app_framework.errors import near_matches
 
 JSON_VARIABLE = "APPLICATION_JSON"
 COMMAND_LINE = Origin("command line")
@@ -421,137 +420,3 @@ def known_paths(shape: Shape, below: ConfigValue | None, keys: Iterable[str] = (
             if here.values is not None:
                 names = dict.fromkeys((*(value.children if value else ()), *extra))
                 waiting.extend(((*path, key), here.values, _at(value, key)) for key in names)
-
-
-_BYTES_MAX = 1_000_000
-_END = r"[^\S\n]*(?:(?<=[\s'\"])\#[^\n]*)?(?=\n|\Z)"
-_LINE = re.compile(
-    rf"""
-    [^\S\n]* (?: \#[^\n]* | (?:export[^\S\n]+)? (?P<name>[A-Za-z_][\w.-]*) [^\S\n]*
-        (?: = [^\S\n]* (?: '(?P<literal>(?:\\'|[^'])*)'{_END}
-                         | "(?P<quoted>(?:\\.|[^"\\])*)"{_END}
-                         | (?P<plain>(?!['"])[^\n]*) ) )?
-    )? [^\S\n]* (?:\n|\Z)
-    """,
-    re.VERBOSE | re.DOTALL,
-)
-_COMMENT = re.compile(r"(?:^|(?<=\s))#.*")
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
-_ESCAPED = {"n": "\n", "r": "\r", "t": "\t"}
-_VARIABLE = re.compile(r"(?<!\\)\$\{(?P<name>[A-Z_][A-Z0-9_]*)(?::-(?P<default>[^}]*))?\}")
-
-
-@dataclass(frozen=True, slots=True, repr=False)
-class EnvFile:
-    """The variables of one file."""
-
-    name: str  # its path for messages
-    values: dict[str, str] = field(default_factory=dict)  # the value of each variable
-    origins: dict[str, Origin] = field(default_factory=dict)  # the line of each variable
-    problems: list[ConfigProblem] = field(default_factory=list)  # the lines that cannot be read
-
-    def add(self, text: str, path: Path, environ: Mapping[str, str]) -> None:
-        """Add the variables of a text. The last of several lines for a variable counts."""
-        text = text.replace("\r\n", "\n").replace("\r", "\n")
-        at = 0
-        number = 1
-        counted = 0
-        while at < len(text):
-            number = number + text.count("\n", counted, at)
-            counted = at
-            origin = Origin(self.name, number, path=path)
-            line = _LINE.match(text, at)
-            if line is None:
-                self.problems.append(_describe_unreadable_line(text[at:].partition("\n")[0], origin))
-                at = (text.find("\n", at) + 1) or len(text)
-                continue
-            at = max(line.end(), at + 1)
-            if line["name"] and (value := _value(line, {**self.values, **environ})) is not None:
-                self.values[line["name"]] = value
-                self.origins[line["name"]] = origin
-
-
-def read_env_files(
-    names: Iterable[str], named_at: Origin, directory: Path, environ: Mapping[str, str]
-) -> list[EnvFile]:
-    """Read ``.env`` files. Later ones take precedence. ``optional:`` in front of a name allows it to be missing.
-
-    Args:
-        names: the paths of the files, relative to `directory`.
-        named_at: where the files were named.
-        directory: the working folder.
-        environ: the variables of the process, which take precedence and can be used in values.
-    """
-    files = []
-    for name in names:
-        path = directory / name.removeprefix("optional:")
-        shown = path.relative_to(directory).as_posix() if path.is_relative_to(directory) else str(path)
-        found = EnvFile(shown)
-        if path.is_file() or not name.startswith("optional:"):
-            _read(found, path, named_at, environ)
-            files.append(found)
-    return files
-
-
-def _read(found: EnvFile, path: Path, named_at: Origin, environ: Mapping[str, str]) -> None:
-    origin = Origin(found.name, path=path)
-    try:
-        if path.stat().st_size > _BYTES_MAX:
-            found.problems.append(
-                ConfigProblem("too-large", "the file is larger than 1 MB", origin, action="Shorten it.")
-            )
-            return
-        found.add(path.read_text(encoding="utf-8-sig"), path, environ)
-    except FileNotFoundError:
-        near = near_matches(
-            path.name, (sibling.name for sibling in path.parent.iterdir()) if path.parent.is_dir() else ()
-        )
-        action = f"Create {found.name}, correct its name, or write 'optional:{found.name}'."
-        message = f"there is no file {found.name}"
-        found.problems.append(ConfigProblem("missing-import", message, named_at, near, action))
-    except UnicodeDecodeError:
-        message = "the file is not UTF-8 text"
-        found.problems.append(ConfigProblem("bad-file", message, origin, action="Save the file as UTF-8."))
-    except OSError as error:
-        message = f"the file cannot be read: {error.strerror}"
-        action = "Specify a file that the process can read."
-        found.problems.append(ConfigProblem("bad-file", message, origin, action=action))
-
-
-def _value(line: re.Match[str], known: Mapping[str, str]) -> str | None:
-    """Return the value of a line, or None if it only has a name, which then stands for the variable of the process."""
-    if line["literal"] is not None:
-        return line["literal"].replace("\\'", "'")
-    if line["quoted"] is not None:
-        replaced = _expand_variables(line["quoted"], known)
-        return _ESCAPE.sub(
-            lambda found: _ESCAPED.get(found[1], found[1] if found[1] in "\\\"'$`" else found[0]), replaced
-        )
-    if line["plain"] is not None:
-        return _expand_variables(_COMMENT.sub("", line["plain"], count=1).strip(), known)
-    return None
-
-
-def _expand_variables(text: str, known: Mapping[str, str]) -> str:
-    """Replace ``${NAME}`` and ``${NAME:-default}``. Other placeholders are left to the configuration."""
-
-    def value(found: re.Match[str]) -> str:
-        default = found["default"]
-        return (known.get(found["name"]) or default) if default is not None else known.get(found["name"], found[0])
-
-    return _VARIABLE.sub(value, text)
-
-
-def _describe_unreadable_line(line: str, origin: Origin) -> ConfigProblem:
-    """Return the problem for a line. It does not quote the line, which may contain a secret."""
-    _, equals, value = line.partition("=")
-    if equals and value.strip()[:1] in ("'", '"'):
-        quote = value.strip()[0]
-        message = f"nothing but a comment may follow the closing {quote}"
-        action = "Close the quote, or escape quotes in it."
-        if value.count(quote) == 1:
-            message = f"the quote opened with {quote} is not closed"
-    else:
-        message = "the line is not a variable"
-        action = "Write it as NAME=value, or begin it with # as a comment."
-    return ConfigProblem("bad-variable", message, origin, action=action)

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 
 from app_framework.boot.config import external
 from app_framework.boot.config.app_properties import OWN_MODELS
+from app_framework.boot.config.env_files import EnvFile, read_env_files
 from app_framework.boot.config.errors import ConfigProblem
-from app_framework.boot.config.external import EnvFile, find_path, read_env_files
+from app_framework.boot.config.external import find_path
 from app_framework.boot.config.masking import is_secret_name
 from app_framework.boot.config.placeholders import Placeholders
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, PropertySource, empty, merged

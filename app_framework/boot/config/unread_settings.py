@@ -8,8 +8,9 @@ import sys
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from app_framework.boot.config.env_files import read_env_files
 from app_framework.boot.config.errors import ConfigProblem, offer_to_ignore
-from app_framework.boot.config.external import find_service_links, read_env_files, resembles_setting, variable_place
+from app_framework.boot.config.external import find_service_links, resembles_setting, variable_place
 from app_framework.boot.config.files import Gathered, list_profile_names
 from app_framework.boot.config.property_source import ConfigValue, PropertySource, dotted
 from app_framework.boot.config.shape import Shape

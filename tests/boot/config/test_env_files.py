@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from app_framework.boot.config.external import EnvFile
+from app_framework.boot.config.env_files import EnvFile
 from tests.boot.config.conftest import ConfigFolder
 
 
@@ -23,6 +23,9 @@ from tests.boot.config.conftest import ConfigFolder
         ("X='it\\'s'", "it's"),
         ("X='C:\\data\\'", "C:\\data\\"),
         ('X="a \\"b\\"\\n${Y}"', 'a "b"\nyes'),
+        (r"X='\\server\a'", r"\\server\a"),
+        (r'X="C:\files\bin\\"', "C:\\files\\bin\\"),
+        ("X='C:\\data\\'\nZ='1'", "C:\\data\\"),
         ('X="one\ntwo"', "one\ntwo"),
         ("X=${Y}/${NOTHING:-no}", "yes/no"),
         ("X=old\nX=new", "new"),
@@ -54,6 +57,7 @@ def test_the_process_wins_over_the_file_and_the_file_over_yaml(folder: ConfigFol
     ("text", "told"),
     [
         ("A=1\nPASSWORD hunter2", ".env:2: the line is not a variable"),
+        ("A=1\r\n\r\n# a comment\r\n\r\nPASSWORD:hunter2", ".env:5: the line is not a variable"),
         ("PASSWORD='hunter2", ".env:1: the quote opened with ' is not closed"),
         ("PASSWORD='hunter2' x", ".env:1: nothing but a comment may follow the closing '"),
         ("\nAPP_SERVER_PROT=1", ".env:2: no property has the name APP_SERVER_PROT. Did you mean: APP_SERVER_PORT"),
