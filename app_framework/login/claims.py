@@ -59,8 +59,7 @@ class ClaimMapping:
             UnauthenticatedError: the user may not log in, or would lack some groups or attributes.
         """
         settings = self._settings
-        former_name = _read_first_claim(claims, (settings.name_claim, "client_id", "sub", "azp"))
-        if not former_name:
+        if not _read_first_claim(claims, (settings.name_claim, "client_id", "sub", "azp")):
             raise UnauthenticatedError("a token that names neither a user nor a client")
         subject = _read_first_claim(claims, ("sub",))
         client = _read_first_claim(claims, _CLIENT_CLAIMS)
@@ -73,7 +72,7 @@ class ClaimMapping:
         attributes = {attribute: _read_claim_values(claims, attribute, name) for attribute in settings.attributes}
         principal = Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
         account = name_account(subject) if subject else f"client {(client, name)!r}"
-        return replace(principal, _account=account, _former_name=former_name)
+        return replace(principal, _account=account)
 
     def _check_email(self, claims: Mapping[str, Any], name: str) -> None:
         """Refuse an address that anybody could have typed in, and one of another domain."""

@@ -282,7 +282,7 @@ class NodeCubeAccess(CubeAccess):
             key = None
             if write.key:
                 digest = digest_write(write.format, "", write.branch, body)
-                key = RequestKey.of(key_owner, None, write.key, write.table, digest)
+                key = RequestKey.of(key_owner, write.key, write.table, digest)
             commit = await core_of(local.database).submit_write([change], branch=write.branch, key=key).wait()
         except RowFormatError as error:
             raise UnreadableBodyError.of(error) from error

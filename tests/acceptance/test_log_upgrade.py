@@ -100,7 +100,7 @@ def test_the_logs_of_the_tables_of_a_stopped_cluster_become_one_although_a_node_
         for member in members * 3:
             comparison.write(member, "master", ["/cubes/{table}"])
         write(a.client, [{"id": -1, "amount": 1}], "archive")
-        assert write(a.client, {"where": {"id": -1}}, "archive", "across") == 1
+        assert write(a.client, {"where": {"id": -1}}, "archive") == 1
         for member in members:
             member.upgrade()
         for member in members:  # the last one to stop may have the only current copy of a log
@@ -116,7 +116,6 @@ def test_the_logs_of_the_tables_of_a_stopped_cluster_become_one_although_a_node_
         b.await_start()
         c.await_start()
         await_health(nodes, a)
-        assert write(c.client, {"where": {"id": -1}}, "archive", "across") == 1
         comparison.work(20)
         comparison.check()
         for table in ARCHIVES:

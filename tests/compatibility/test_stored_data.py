@@ -50,6 +50,8 @@ UNREAD_MONTH = "old/orders-00.csv"
 """An opened file that was a warning which nobody accepted. It is a question now, and the upgrade step answers it."""
 REMOVED_ROUTES = ("/studio/cubes/shop/queries",)
 """The paths of recorded requests that read no stored data, and that no node serves any more."""
+EXPIRED_KEYS = ("sent-twice", "deleted-twice")
+"""The idempotency keys that releases before 0.9 have stored. The upgrade step lets them expire, so none is retried."""
 
 NODES = ("node-a", "node-b", "node-c")
 LONG_TIMEOUTS = (
@@ -579,6 +581,7 @@ def read_cases(folder: Path) -> list[dict[str, Any]]:
     """Return the requests in `requests.txt` with their right responses."""
     cases = [json.loads(line) for line in (folder / "requests.txt").read_text(encoding="utf-8").splitlines()]
     assert cases
+    cases = [case for case in cases if case.get("headers", {}).get("Idempotency-Key") not in EXPIRED_KEYS]
     return [case for case in cases if case.get("path") not in REMOVED_ROUTES]
 
 

@@ -52,7 +52,6 @@ def test_keys_follow_the_account_and_not_its_name():
     first, renamed, namesake = (identify_user(read_user(claims)) for claims in tokens)
     assert first == renamed != namesake
     assert identify_user(read_user({"client_id": "a"})) != identify_user(read_user({"client_id": "b"}))
-    assert read_user(PERSON)._former_name == "portal"
 
 
 @pytest.fixture(scope="module")

@@ -9,9 +9,8 @@ from fastapi import APIRouter
 from app_framework import Application, Autowired
 from app_framework._internal.current_user import NoUser, identify_user
 from app_framework.client import AsyncTables
-from app_framework.database.commits.request_keys import RequestKey, name_request
+from app_framework.database.commits.request_keys import RequestKey
 from app_framework.distribution.forwarding.table_write import Caller, TableWrite, read_message, write_message
-from app_framework.distribution.log.row_log import Outcome
 from app_framework.security import Principal
 from app_framework.tables.operations import work_of
 from app_framework.tables.requests import TableRequest
@@ -35,12 +34,10 @@ def test_a_user_differs_from_a_token_of_the_same_name_and_from_nobody():
 
 
 @pytest.mark.promise
-def test_the_outcomes_that_earlier_releases_have_stored_are_found():
-    own, other = (RequestKey.of(owner, "portal", "k", "plans", "") for owner in ("ana", "ben"))
-    of_0_8 = {RequestKey(name_request("portal", "k"), "plans", "").name: Outcome("", (1,))}
-    of_0_9 = {name: Outcome("", (1,), is_alias=name != own.name) for name in own.names}
-    assert [bool(key.find(of_0_9)) for key in (own, other)] == [True, False]
-    assert [bool(key.find(of_0_8)) for key in (own, other, replace(own, table="notes"))] == [True, True, False]
+def test_a_key_has_the_name_under_which_the_previous_release_stores_its_outcome():
+    assert RequestKey.of("ana", "k", "Plans", "").name == "e4a4534a5758f18d75de38e010c83c55/c404dc69"
+    keys = [("ana", "k", "plans"), ("ben", "k", "plans"), ("ana", "l", "plans"), ("ana", "k", "notes")]
+    assert len({RequestKey.of(*key, "").name for key in keys}) == len(keys)
 
 
 @pytest.mark.promise
@@ -48,14 +45,14 @@ def test_the_user_of_a_handler_arrives_with_its_write():
     write = TableWrite("plans", "master", "json", b"[]", caller=Caller.of(ANA, is_direct=False), request_id="k")
     write = replace(write, key_owner=identify_user(ANA))
     assert read_message(TableWrite, write_message(write)) == write
-    assert write.identify().former_id == name_request(None, "k")
+    assert write.identify().id == RequestKey.of(identify_user(ANA), "k", "plans", "").id
 
 
 @pytest.mark.promise
-def test_a_forwarded_write_has_the_name_under_which_release_0_8_has_stored_keys():
-    write = TableWrite("plans", "master", "json", request_id="k").with_sender(replace(ANA, _former_name="portal"))
-    assert (write.caller.name, write.caller.author.principal.name) == ("portal", "ana")
-    assert write.identify().former_id == name_request("portal", "k")
+def test_a_write_that_the_previous_release_forwards_is_that_of_the_user_and_not_of_its_client():
+    caller = {"name": "portal", "present_name": "ana"}
+    header = {"table": "plans", "branch": "master", "format": "json", "caller": caller}
+    assert read_message(TableWrite, [json.dumps(header).encode()]).caller.author.principal.name == "ana"
 
 
 class Partition(dict):

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from hashlib import file_digest, sha256
 from io import BytesIO
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar, cast
+from typing import IO, TYPE_CHECKING, Any, NamedTuple, cast
 
 from app_framework._internal.tabular.rows import whole
 from app_framework.database.model.changes import Commit
@@ -37,72 +37,23 @@ class KeyReusedError(UserError):
         return "Another write has had this Idempotency-Key."
 
 
-class StoredOutcome(Protocol):
-    """The outcome of a write, as a node or a log stores it under each name of its key."""
-
-    @property
-    def is_alias(self) -> bool:
-        """Whether release 0.9 has stored it under `former_name` as well, where it may be that of another user."""
-
-
-OutcomeT = TypeVar("OutcomeT", bound=StoredOutcome)
-
-
 @dataclass(frozen=True, slots=True)
 class RequestKey:
     """Identifies a write to one table."""
 
-    id: str  # see `name_request`
+    id: str  # differs for each user and `Idempotency-Key`
     table: str
     digest: str  # see `digest_write`
-    # The id under which release 0.8 has stored this write, and perhaps to those of other users; empty if that is `id`.
-    former_id: str = ""
 
     @staticmethod
-    def of(owner: str, former_user: str | None, key: str, table: str, digest: str) -> RequestKey:
-        """Return the key of a user's write.
-
-        Args:
-            owner: the user, see `identify_user`; empty if the key counts for everybody.
-            former_user: the name under which release 0.8 has stored the key.
-            key: the `Idempotency-Key`.
-            table: the table.
-            digest: the digest of the write.
-        """
-        former_id = name_request(former_user, key)
-        if not owner:
-            return RequestKey(former_id, table, digest)
-        return RequestKey(name_request(("owner", owner), key), table, digest, former_id)
+    def of(owner: str, key: str, table: str, digest: str) -> RequestKey:
+        """Return the key of a write with an `Idempotency-Key`. Each `owner` has its own; see `identify_user`."""
+        return RequestKey(sha256(repr((("owner", owner), key)).encode()).hexdigest()[:32], table, digest)
 
     @property
     def name(self) -> str:
-        """A text that differs for each user, key and table."""
-        return self._add_table(self.id)
-
-    @property
-    def former_name(self) -> str:
-        """The name under which release 0.8 has stored the outcome. A retry may arrive after the upgrade."""
-        return self._add_table(self.former_id or self.id)
-
-    @property
-    def names(self) -> list[str]:
-        """The names under which an outcome may be stored."""
-        return [self.name, self.former_name] if self.former_id else [self.name]
-
-    def find(self, outcomes: Mapping[str, OutcomeT]) -> OutcomeT | None:
-        """Return the outcome of an earlier attempt, among those that are stored by name."""
-        if self.name in outcomes:
-            return outcomes[self.name]
-        former = outcomes.get(self.former_name)
-        return None if former is None or former.is_alias else former  # an alias is that of another user
-
-    def _add_table(self, id_: str) -> str:
-        return f"{id_}/{sha256(self.table.casefold().encode()).hexdigest()[:8]}"
-
-
-def name_request(user: object, key: str) -> str:
-    """Return the id of a request. Each user has keys of their own."""
-    return sha256(repr((user, key)).encode()).hexdigest()[:32]
+        """The name under which the outcome is stored. It differs for each user, key and table."""
+        return f"{self.id}/{sha256(self.table.casefold().encode()).hexdigest()[:8]}"
 
 
 def digest_write(row_format: str | None, encoding: str, branch: str, body: bytes | IO[bytes]) -> str:
@@ -119,7 +70,6 @@ class RecentWrite(NamedTuple):
 
     digest: str
     commit: Commit
-    is_alias: bool = False
 
 
 class RecentRequests:
@@ -133,19 +83,19 @@ class RecentRequests:
         self._swept_ns = 0
 
     def find(self, cursor: Cursor, keys: Collection[RequestKey]) -> dict[str, RecentWrite]:
-        """Return the outcomes that are stored under the names of some keys, for `RequestKey.find`."""
+        """Return the stored outcomes of some keys, by their names."""
         if not keys:
             return {}
-        numbers = ", ".join(str(_number_name(name)) for key in keys for name in key.names)
+        numbers = ", ".join(str(_number_name(key.name)) for key in keys)
         rows = cursor.rows(
             f"SELECT item, digest, version FROM {META}.receipts WHERE size IN ({numbers}) AND source = '{_SOURCE}'"
             f" AND changed_ns > {self._read_now_ns() - RETAINED_S * 10**9}"
         )
         found = {}
         for name, text, version in rows:
-            digest, counts, rejected, rejects, *more = json.loads(str(text))
+            digest, counts, rejected, rejects, *_ = json.loads(str(text))
             outcome = Commit(whole(version), tuple(counts), rejected, rejects and Path(rejects), repeated=True)
-            found[str(name)] = RecentWrite(digest, outcome, is_alias=any(more))
+            found[str(name)] = RecentWrite(digest, outcome)
         return found
 
     def record(self, cursor: Cursor, outcomes: Mapping[RequestKey, Commit]) -> None:

@@ -75,4 +75,4 @@ async def _read(copies: CubeCopies, request: Request, *, is_long: bool) -> list[
         return [write_line(explanation=await cube.explain(query))]
     if request.kind == "query":
         return await asyncio.to_thread(write_cells, await cube.query_arrow(query))
-    raise ServiceUnavailableError("it runs an earlier release")
+    raise ServiceUnavailableError(f"its release knows no request {request.kind!r}")

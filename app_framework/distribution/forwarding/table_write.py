@@ -32,11 +32,11 @@ MATCHED = "#matched"
 class Caller:
     """The user on whose behalf a change is made."""
 
-    name: str | None = None  # None without a login. It is the name under which release 0.8 has stored keys.
+    name: str | None = None  # None without a login
     roles: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
     attributes: Mapping[str, tuple[object, ...]] | None = None
-    present_name: str = ""
+    present_name: str = ""  # only read: nodes of 0.11 send the user here, and may put its client into `name`
     is_direct: bool = True  # see `Author`
 
     @staticmethod
@@ -45,11 +45,10 @@ class Caller:
         if user is None:
             return Caller(is_direct=is_direct)
         return Caller(
-            name=user._former_name or user.name,
+            name=user.name,
             roles=tuple(sorted(user.roles)),
             groups=tuple(sorted(user.groups)),
             attributes=user.attributes,
-            present_name=user.name,
             is_direct=is_direct,
         )
 
@@ -113,8 +112,7 @@ class TableWrite:
 
     def name_key(self, digest: str = "") -> RequestKey:
         """Return the key of its `request_id`."""
-        former_user = self.caller.name if self.is_direct and self.caller else None
-        return RequestKey.of(self.key_owner, former_user, self.request_id, self.table, digest)
+        return RequestKey.of(self.key_owner, self.request_id, self.table, digest)
 
     def with_sender(self, user: Principal | None) -> TableWrite:
         """Return the write as that of a request to a route of the node."""

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from app_framework._internal.concurrency.background import BackgroundTasks, loop_time_s
+from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.commits.merging import FEW_CHANGES
 from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.request_keys import KeyReusedError, RequestKey
@@ -30,13 +30,12 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.forwarding.table_service import is_plain_json, read_change
 from app_framework.distribution.log import row_log
-from app_framework.distribution.log.former_log import FormerLog
 from app_framework.distribution.log.payloads import pack_insert
 from app_framework.distribution.log.progress import Waits, tag_request
 from app_framework.distribution.log.records import Head, Payload
 from app_framework.distribution.log.requests import LogReply, LogRequest
 from app_framework.distribution.log.resolver import PackedRows, ReadChange, Resolution, Resolver, merge_inserts
-from app_framework.distribution.log.row_log import Addition, Outcome, name_outcome
+from app_framework.distribution.log.row_log import Addition, Outcome
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
@@ -54,8 +53,6 @@ SMALL_BYTES = 16 << 10
 """The largest body that is checked in the event loop, and can share an entry."""
 LARGE_BYTES = 1 << 20
 """Larger bodies are read one at a time, so that they leave threads for queries."""
-FORMER_CHECK_S = 60.0
-"""The interval at which a sealed log is checked for the end of its last request."""
 LOOKUP_S = 1.0
 """The longest time for which the refusal of invalid rows waits for the log."""
 _SAME_RECEIPT = Outcome("the receipt", ())
@@ -125,7 +122,6 @@ class Appender:
         self._waiting: deque[_Waiting] = deque()
         self._arrived = asyncio.Event()
         self._reading_large = asyncio.Lock()
-        self._former_until_s: dict[str, float | None] = {}  # by table; None when its sealed log knows no request
 
     async def append(self, request: LogRequest) -> LogReply:
         """Carry out a request, unless one with the same id counts already.
@@ -177,10 +173,10 @@ class Appender:
         """Raise the refusals that one node finds before it reads the rows, if the log can be read now."""
         try:
             async with asyncio.timeout(LOOKUP_S):
-                head, stored = await self._log.read_head(key.names)
+                head, stored = await self._log.read_head([key.name])
         except (ServiceUnavailableError, TimeoutError):
             return
-        if (earlier := key.find(stored)) and earlier.digest != key.digest:
+        if (earlier := stored.get(key.name)) and earlier.digest != key.digest:
             raise KeyReusedError
         if request.branch not in (MASTER, *(head.branches if head else ())):
             raise NoSuchBranchError(request.branch)
@@ -236,11 +232,11 @@ class Appender:
         while self._waiting and len(group) < GROUP_MAX:
             waiting = self._waiting[0]
             own = waiting.request.branch if self._can_share(waiting) else None
-            if group and (own is None or own != branch or not names.isdisjoint(waiting.key.names)):
+            if group and (own is None or own != branch or waiting.key.name in names):
                 break
             if not self._waiting.popleft().result.done():  # otherwise, its sender has given up
                 group.append(waiting)
-                names.update(waiting.key.names)
+                names.add(waiting.key.name)
                 branch = own
         return group
 
@@ -285,9 +281,7 @@ class Appender:
     async def _append_once(self, group: Sequence[_Waiting]) -> Mapping[str, Outcome]:
         """Append the requests that do not count yet, and return the outcomes of all. Begin again if the head moves."""
         while True:
-            head, stored = await self._log.read_head([name for waiting in group for name in waiting.key.names])
-            outcomes = {waiting.key.name: found for waiting in group if (found := waiting.key.find(stored))}
-            outcomes |= await self._read_former_outcomes(head, group) if head else {}
+            head, outcomes = await self._log.read_head([waiting.key.name for waiting in group])
             if not (new := [waiting for waiting in group if waiting.key.name not in outcomes]):
                 return outcomes
             if all(waiting.result.done() for waiting in new):
@@ -337,9 +331,7 @@ class Appender:
         counts: list[tuple[int, ...]] = [(len(checked.rows),) for checked in shared]
         counts = counts or [tuple(resolution.counts)]
         outcomes = {
-            name: Outcome(waiting.key.digest, own, is_alias=name != waiting.key.name)
-            for waiting, own in zip(group, counts, strict=True)
-            for name in waiting.key.names
+            waiting.key.name: Outcome(waiting.key.digest, own) for waiting, own in zip(group, counts, strict=True)
         }
         # As on one node, a commit that changes nothing leaves only a receipt that is a position.
         receipt = request.receipt if request.receipt and (resolution.drafts or request.receipt.replaces) else None
@@ -351,24 +343,6 @@ class Appender:
             return None
         self._compactor.note_append(new)
         return outcomes
-
-    async def _read_former_outcomes(self, head: Head, group: Sequence[_Waiting]) -> dict[str, Outcome]:
-        """Return the outcomes that sealed logs of release 0.7 still know."""
-        outcomes: dict[str, Outcome] = {}
-        for table in sorted({waiting.key.table.casefold() for waiting in group} & head.tables.keys()):
-            if head.tables[table].is_migrated and await self._has_former_requests(table):
-                keys = {waiting.request.id: waiting.key for waiting in group if waiting.key.table.casefold() == table}
-                found = await FormerLog(self._log.store, table).read_outcomes([*keys])
-                outcomes |= {keys[id_].name: outcome for id_, outcome in found.items()}
-        return outcomes
-
-    async def _has_former_requests(self, table: str) -> bool:
-        until_s = self._former_until_s.get(table, 0.0)
-        if until_s is not None and loop_time_s() >= until_s:
-            store = self._log.store
-            has_any = await store.has_log(table) and await store.list_keys(table, name_outcome(""), 1)
-            until_s = self._former_until_s[table] = loop_time_s() + FORMER_CHECK_S if has_any else None
-        return until_s is not None
 
 
 def _fail_unanswered(group: Sequence[_Waiting], _reply: asyncio.Task[None]) -> None:

@@ -176,10 +176,7 @@ class DatabaseAccess(CommitLog):
 
     async def write(self, write: TableWrite) -> CubeCommit:
         """Carry out an insert or a delete once."""
-        key = write.name_key()
-        id_ = (
-            (key.former_id or key.id) if write.request_id else create_id()
-        )  # an appender of release 0.8 uses only this
+        id_ = write.name_key().id if write.request_id else create_id()
         reply = await self._send(LogRequest("commit", id_, write.branch, (write,), write.caller))
         return CubeCommit(write.table, reply.rows[0], reply.versions)
 
@@ -270,7 +267,7 @@ class DatabaseAccess(CommitLog):
             branch, changed, written = await self.log.copy.read_branch(name)
             head = self.log.joined.follower.head
             state = head.branches.get(name) if head else None
-            if sender is not None:  # the appender checks again, but may have other rules or an earlier release
+            if sender is not None:  # the appender checks again, but may have other rules
                 logged = state.tables if state else ()
                 sender.check_tables({*written, *(table for table in self.log.tables if table.casefold() in logged)})
             if state and not state.tables and self.log.tables.keys().isdisjoint(written) and written:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -12,9 +11,7 @@ from app_framework.distribution.log.row_log import (
     HEAD,
     EntryGoneError,
     LogView,
-    Outcome,
     name_entry,
-    name_outcome,
     write_swap,
 )
 from app_framework.distribution.log.table_history import TableHistory
@@ -107,11 +104,6 @@ class FormerLog:
             steps.append((Step("change", self._table, deletes_by=entry.deletes_by), data))
         rows = await self._view.read_blob(Blob("", base.number, base.id, base.pieces))
         return TableHistory(head.columns, head.key, TableRows(rows, {}, head.columns, base.size), {}, steps)
-
-    async def read_outcomes(self, requests: Sequence[str]) -> dict[str, Outcome]:
-        """Return the outcomes of those requests that count already."""
-        found = await self._view.store.read(self._table, [*map(name_outcome, requests)])
-        return {id_: Outcome(row[0], (row[1],)) for id_, row in zip(requests, found, strict=True) if row}
 
 
 async def seal_log(store: LogStore, table: str) -> None:

@@ -50,7 +50,7 @@ class PeerStatus:
     incarnation: str
     tables: Mapping[str, TableStatus]  # empty when the node stops
     format: int  # the newest format of the log that it knows
-    workload: Workload = Workload()  # release 0.8 sends none
+    workload: Workload = Workload()
 
 
 class Peers:

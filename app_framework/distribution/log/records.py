@@ -91,7 +91,7 @@ class TableState:
     id: str = ""  # this and the number are those of the last entry that changed it
     number: int = 0
     generation: str = ""  # changes when its rows are discarded, which ends the receipts of earlier commits
-    is_migrated: bool = False  # whether it had a log of release 0.7, which may know recent requests
+    is_migrated: bool = False  # whether it had a log of its own, beside which nodes kept its receipts
 
 
 @dataclass(frozen=True, slots=True)

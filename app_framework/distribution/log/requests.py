@@ -70,7 +70,7 @@ class LogRequest:
     expected: str = ""  # for a fast-forward, the last entry of the branch that the caller has seen
     closed_tables: tuple[str, ...] = ()  # for a fast-forward, those whose rows a refusal must not name
     skips_copies: bool = False  # whether the sender waits for the other nodes itself, so that the reply need not
-    # For `replace`, the result of `pack_lost_rows` for each table. An appender of release 0.8 ignores it.
+    # For `replace`, the result of `pack_lost_rows` for each table.
     lost_rows: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     lengths: tuple[int, ...] = ()  # those of the bodies, while it is sent
 
@@ -90,9 +90,7 @@ class LogRequest:
             return RequestKey(self.id, "", "")
         (write,) = self.writes
         digest = digest_write(write.format, write.encoding, self.branch, write.body)
-        return (
-            write.name_key(digest) if write.request_id and write.key_owner else RequestKey(self.id, write.table, digest)
-        )
+        return write.name_key(digest) if write.request_id else RequestKey(self.id, write.table, digest)
 
     def list_changes(self) -> list[DataChange]:
         """Return its changes, as rules see them. Only the resolver knows the tables of a fast-forward."""

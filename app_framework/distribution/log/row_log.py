@@ -65,7 +65,6 @@ class Outcome:
 
     digest: str  # that of its body
     rows: tuple[int, ...]  # for each change
-    is_alias: bool = False  # see `StoredOutcome`
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +88,9 @@ class LogView:
 
     async def read_head(self, requests: Sequence[str] = ()) -> tuple[Head | None, dict[str, Outcome]]:
         """Return the head, which an empty log lacks, and the outcomes of those requests that count already."""
-        text, *found = await self.store.read(self.name, [HEAD, *map(name_outcome, requests)])
+        text, *found = await self.store.read(self.name, [HEAD, *map(_name_outcome, requests)])
         stored = zip(requests, found, strict=True)
-        outcomes = {id_: Outcome(row[0], tuple(row[1]), is_alias=any(row[2:])) for id_, row in stored if row}
+        outcomes = {id_: Outcome(row[0], tuple(row[1])) for id_, row in stored if row}
         if text is None:
             return None, outcomes
         head = read_json(Head, text, "the head of the log")
@@ -301,11 +300,6 @@ def name_entry(number: int) -> str:
     return f"{number:015}"
 
 
-def name_outcome(request: str) -> str:
-    """Return the key of a request's outcome."""
-    return f"request/{request}"
-
-
 def may_have_receipts(sources: Collection[str], source: str) -> bool:
     """Return whether a log with some `sources` may have receipts of one. It does not list more than a few."""
     return len(sources) >= _SOURCES_MAX or hash_text(source) in sources
@@ -317,10 +311,12 @@ def _read_entry(text: str) -> Entry:
 
 
 def _store_outcome(request: str, outcome: Outcome) -> dict[str, Any]:
-    operation = {"key": name_outcome(request), "expiresIn": RETAINED_S}
-    if outcome.is_alias:  # it may replace that of another user
-        return {**operation, "do": "put", "value": [outcome.digest, outcome.rows, True]}
-    return {**operation, "do": "insert", "value": [outcome.digest, outcome.rows]}
+    value = [outcome.digest, outcome.rows]
+    return {"do": "insert", "key": _name_outcome(request), "value": value, "expiresIn": RETAINED_S}
+
+
+def _name_outcome(request: str) -> str:
+    return f"request/{request}"
 
 
 def _add_sources(head: Head, hashes: Collection[str]) -> Head:

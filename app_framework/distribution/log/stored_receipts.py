@@ -48,10 +48,7 @@ class StoredReceipt:
         return StoredReceipt(number, generations, item, digest, size, changed_ns, is_of_master, branch_id)
 
     def write(self) -> list[object]:
-        """Return the stored value.
-
-        Release 0.8 takes the last field for `Receipt.replaces`, so it must equal False while such a node is a member.
-        """
+        """Return the stored value. Its last field is False for master, and 0 for a branch whose id is unknown."""
         more: list[object] = [] if self.is_of_master is None else [False if self.is_of_master else self.branch_id or 0]
         return [self.number, self.generations, self.item, self.digest, self.size, self.changed_ns, *more]
 

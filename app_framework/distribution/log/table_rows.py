@@ -24,9 +24,9 @@ if TYPE_CHECKING:
     from app_framework.database.versions.branches import Overlay
 
 _RECORDS = "{}/records"
-"""Names the result of `select_records` among the branches of a table. Release 0.8 ignores it, and writes none."""
+"""Names the result of `select_records` among the branches of a table. Old snapshots lack it."""
 _MARKERS = "{}/markers"
-"""The same for the markers of a `Settlement`, which release 0.9 lacks."""
+"""The same for the markers of a `Settlement`."""
 
 
 @dataclass(frozen=True, slots=True)

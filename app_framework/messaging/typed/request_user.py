@@ -30,7 +30,6 @@ def write_user(user: Principal | NoUser | None) -> dict[str, str]:
         "groups": sorted(user.groups),
         "attributes": {name: list(values) for name, values in user.attributes.items()},
         "account": user._account,
-        "former_name": user._former_name,
         "tenant": user.tenant,
         "time_zone": user.time_zone,
     }
@@ -51,7 +50,6 @@ def read_user(headers: Mapping[str, str]) -> Principal | NoUser | None:
             frozenset(fields["groups"]),
             {name: tuple(values) for name, values in fields["attributes"].items()},
             _account=fields["account"],
-            _former_name=fields["former_name"],
             _tenant=fields["tenant"],
             _time_zone=fields["time_zone"],
         )

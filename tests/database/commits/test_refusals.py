@@ -5,7 +5,7 @@ import pytest
 
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Table
 from app_framework.database.commits.request import CommitRequest
-from app_framework.database.commits.request_keys import KeyReusedError, RequestKey, name_request
+from app_framework.database.commits.request_keys import KeyReusedError, RequestKey
 from app_framework.database.errors import (
     BranchConflictError,
     BranchExistsError,
@@ -75,7 +75,7 @@ def test_a_commit_rejects_only_so_many_rows(tmp_path):
 
 def test_a_key_counts_once_and_for_one_body():
     def commit(row, digest):
-        key = RequestKey(name_request("ana", "k"), "orders", digest)
+        key = RequestKey.of("ana", "k", "orders", digest)
         request = CommitRequest([Insert("orders", [row])], "refuse", "master", None, new_version=False, key=key)
         return database.submit_job(lambda cursor: database.writer.commit(cursor, [request]), 60).result()[0]
 
@@ -154,9 +154,9 @@ def test_a_following_branch_cannot_add_a_target_that_master_could_add_too():
 
 
 def test_each_user_has_keys_of_their_own():
-    names = [name_request(user, key) for user in ("ana", "ben", None) for key in ("k", "l")]
+    names = [RequestKey.of(user, key, "orders", "").name for user in ("ana", "ben", "nobody") for key in ("k", "l")]
     assert len(set(names)) == len(names)
-    assert name_request("ana", "k") == names[0]
+    assert RequestKey.of("ana", "k", "orders", "").name == names[0]
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ from app_framework.distribution.log.peers import Peers, PeerStatus, TableStatus,
 from app_framework.distribution.log.records import FORMAT, Draft, Head, Payload, Step, create_id
 from app_framework.distribution.log.requests import LogRequest
 from app_framework.distribution.log.restore import restore_rows
-from app_framework.distribution.log.row_log import Addition, RowLog, name_outcome
+from app_framework.distribution.log.row_log import Addition, RowLog
 from app_framework.distribution.log.table_feed import LoggedTableFeed
 from app_framework.distribution.log.table_rows import TableRows
 from app_framework.errors import UserError
@@ -245,17 +245,6 @@ def test_a_snapshot_leaves_out_a_branch_that_the_database_has_lost():
             await node.appender.append(LogRequest("create", create_id(), "draft"))
             node.database.submit_job(lambda cursor: node.database.writer.delete_branch(cursor, "draft"), 60).result()
             assert (await node.follower.copy.export(["plans"]))[1]["plans"].size == 8
-
-    run_virtually(main)
-
-
-def test_a_log_of_release_07_is_consulted_only_while_it_knows_requests():
-    async def main():
-        async with run_small_node(store := MemoryStore()) as node:
-            store.has_log = lambda *_, **__: asyncio.sleep(0, result=True)
-            assert not await node.appender._has_former_requests("notes")
-            store.values[name_outcome("k")] = ["digest", 1]
-            assert await node.appender._has_former_requests("plans")
 
     run_virtually(main)
 

@@ -179,7 +179,7 @@ def test_a_measure_with_each_cannot_be_hidden_while_its_column_is_readable(tmp_p
 
 
 @pytest.mark.slow
-def test_only_queries_without_rules_of_parts_go_to_a_copy_of_the_last_release(distribution, tmp_path, monkeypatch):
+def test_only_queries_without_rules_of_parts_go_to_a_copy_with_other_ones(distribution, tmp_path, monkeypatch):
     prepare(tmp_path)
     monkeypatch.chdir(tmp_path)
     facts = [part["base"] for part in PARTS.values() if part["base"] != "films"]
@@ -191,10 +191,11 @@ def test_only_queries_without_rules_of_parts_go_to_a_copy_of_the_last_release(di
         return forwarding.run(forwarding[Manager].seen_by(log_in(group)).query("video", CubeQuery(["goal"]))).rows
 
     assert ask_for_goal("stores") == [(10,)]
-    monkeypatch.setattr(CubeCopies, "read_status", lambda copies: replace(read_status(copies), rules_with_parts=None))
+    changed = {"rules_with_parts": "other", "exact_model": "other"}
+    monkeypatch.setattr(CubeCopies, "read_status", lambda copies: replace(read_status(copies), **changed))
     distribution.advance("10s")
     assert ask_for_goal("staff") == [(70,)]
-    with pytest.raises(ServiceUnavailableError, match="earlier release"):
+    with pytest.raises(ServiceUnavailableError, match="another model and other"):
         ask_for_goal("stores")
 
 
