@@ -10,7 +10,7 @@ from app_framework import Application, Autowired
 from app_framework._internal.current_user import NoUser, identify_user
 from app_framework.client import AsyncTables
 from app_framework.database.commits.request_keys import RequestKey
-from app_framework.distribution.forwarding.table_write import Caller, TableWrite, read_message, write_message
+from app_framework.distribution.protocol.table_write import Caller, TableWrite, read_message, write_message
 from app_framework.security import Principal
 from app_framework.tables.operations import work_of
 from app_framework.tables.requests import TableRequest

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.checks.digests import KEYS, request_digest
-from app_framework.distribution.forwarding.row_search import find_rows
-from app_framework.distribution.forwarding.table_write import TableWrite
+from app_framework.distribution.checks.row_search import find_rows
+from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.distribution.querying.routing import sort_members
 from app_framework.distribution.querying.scatter_gather import all_of
 from app_framework.olap.partial.query import PartialQuery, Restriction, Table

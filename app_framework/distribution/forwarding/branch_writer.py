@@ -11,20 +11,20 @@ from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.errors import BranchConflictError, NoSuchBranchError
 from app_framework.distribution.discovery.view import check_discovered
 from app_framework.distribution.errors import PartlyWrittenError, WriteRefusedError, WriteUnavailableError
-from app_framework.distribution.forwarding.branch_service import BRANCH, BranchReply, BranchRequest
 from app_framework.distribution.forwarding.cube_writer import STEP_S
-from app_framework.distribution.forwarding.table_write import list_sent_fields
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
 from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.protocol.table_write import list_sent_fields
 from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.serving.branch_service import BRANCH, BranchReply, BranchRequest
 from app_framework.errors import UserError, near_matches
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
-    from app_framework.distribution.forwarding.table_write import Caller
+    from app_framework.distribution.protocol.table_write import Caller
 
 READINGS_MAX = 20
 """The most readings of the sources for a new branch, in search of a moment without changes."""

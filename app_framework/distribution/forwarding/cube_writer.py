@@ -20,12 +20,16 @@ from app_framework.client.cube_writes import CubeCommit as CubeCommit
 from app_framework.database.errors import InvalidRowsError, ReadOnlyTableError, UnknownTableError
 from app_framework.database.incoming.row_formats import UnreadableBodyError
 from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.checks.row_search import KeySearch, find_rows
 from app_framework.distribution.discovery.view import View, check_discovered
 from app_framework.distribution.discovery.write_record import MissedWrites
 from app_framework.distribution.errors import NoOwnerError, PartlyWrittenError, WriteRefusedError, WriteUnavailableError
-from app_framework.distribution.forwarding.remote_refusals import is_refusal
-from app_framework.distribution.forwarding.row_search import KeySearch, find_rows
-from app_framework.distribution.forwarding.table_write import (
+from app_framework.distribution.forwarding.targets import Target, list_targets, place_facts
+from app_framework.distribution.protocol.contribution import DataCubeId
+from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
+from app_framework.distribution.protocol.remote_refusals import is_refusal
+from app_framework.distribution.protocol.table_write import (
     MATCHED,
     WRITE,
     TableWrite,
@@ -33,10 +37,6 @@ from app_framework.distribution.forwarding.table_write import (
     read_message,
     write_message,
 )
-from app_framework.distribution.forwarding.targets import Target, list_targets, place_facts
-from app_framework.distribution.protocol.contribution import DataCubeId
-from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError
-from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.querying.scatter_gather import all_of
 from app_framework.errors import UserError, near_matches
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from app_framework.distribution.forwarding.table_write import Caller, TableWrite
+from app_framework.distribution.protocol.table_write import Caller, TableWrite
 from app_framework.olap.base_cube import WriteForwarder
 
 if TYPE_CHECKING:

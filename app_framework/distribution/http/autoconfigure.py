@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
-from app_framework.distribution.forwarding.guard import TableRoutes
+from app_framework.distribution.serving.write_guard import TableRoutes
 from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rules import READS
 from app_framework.security.lineage import DataKind, Lineage

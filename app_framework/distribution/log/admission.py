@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.loading.written_values import write_option
 from app_framework.database.model.schema import whole_copy_of
-from app_framework.distribution.log.former_log import FormerLog, seal_log
+from app_framework.distribution.comparison.digests import find_own_version
 from app_framework.distribution.log.records import (
     Draft,
     Head,
@@ -25,7 +25,7 @@ from app_framework.distribution.log.records import (
 from app_framework.distribution.log.row_log import Addition, EntryGoneError
 from app_framework.distribution.log.table_history import Conversion, LossyConversionError, read_history
 from app_framework.distribution.log.table_rows import TableRows
-from app_framework.distribution.shared.digests import find_own_version
+from app_framework.distribution.log.upgrades import FormerLog, seal_log
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:

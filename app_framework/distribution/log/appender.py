@@ -28,7 +28,6 @@ from app_framework.database.incoming.row_formats import RowFormatError
 from app_framework.database.model.changes import Delete, Insert
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.forwarding.table_service import is_plain_json, read_change
 from app_framework.distribution.log import row_log
 from app_framework.distribution.log.payloads import pack_insert
 from app_framework.distribution.log.progress import Waits, tag_request
@@ -36,6 +35,7 @@ from app_framework.distribution.log.records import Head, Payload
 from app_framework.distribution.log.requests import LogReply, LogRequest
 from app_framework.distribution.log.resolver import PackedRows, ReadChange, Resolution, Resolver, merge_inserts
 from app_framework.distribution.log.row_log import Addition, Outcome
+from app_framework.distribution.serving.table_service import is_plain_json, read_change
 from app_framework.errors import ServiceUnavailableError
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 
@@ -43,9 +43,9 @@ if TYPE_CHECKING:
     from app_framework.database.commits.replay import Replay
     from app_framework.database.database import Database
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.distribution.forwarding.table_write import TableWrite
     from app_framework.distribution.log.compactor import LogCompactor
     from app_framework.distribution.log.follower import LogFollower
+    from app_framework.distribution.protocol.table_write import TableWrite
 
 WAITING_MAX = 1_024
 GROUP_MAX = 256

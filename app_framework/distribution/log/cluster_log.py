@@ -18,7 +18,6 @@ from app_framework.database.incoming.row_formats import RowFormatError, Unreadab
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.errors import WriteUnavailableError
-from app_framework.distribution.forwarding.table_service import receive_pieces
 from app_framework.distribution.log.appender import WAITING_MAX, Appender
 from app_framework.distribution.log.checks import check_local_copy
 from app_framework.distribution.log.compactor import LogCompactor
@@ -36,6 +35,7 @@ from app_framework.distribution.protocol.data_cube_client import DataCubeFailedE
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.serving.table_service import receive_pieces
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.olap.model.aggregation import AGGREGATIONS
@@ -44,9 +44,9 @@ if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
     from app_framework.database.feeding.log_store import LogStore
-    from app_framework.distribution.forwarding.guard import WriteGuard
+    from app_framework.distribution.comparison.records import NodeRecord
     from app_framework.distribution.limits import DistributionLimits
-    from app_framework.distribution.shared.records import NodeRecord
+    from app_framework.distribution.serving.write_guard import WriteGuard
     from app_framework.messaging import Call, Messenger
 
 CATCH_UP_S = 600.0

@@ -29,8 +29,6 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.reviews import Review, refuse_version
 from app_framework.database.versions.version import Branch
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
-from app_framework.distribution.forwarding.table_service import read_change
-from app_framework.distribution.forwarding.table_write import Caller, TableWrite
 from app_framework.distribution.log.payloads import fit_rows, pack_insert
 from app_framework.distribution.log.records import create_id
 from app_framework.distribution.log.requests import LogReply, LogRequest
@@ -38,6 +36,8 @@ from app_framework.distribution.log.resolver import describe_unlogged, list_unlo
 from app_framework.distribution.log.row_log import may_have_receipts
 from app_framework.distribution.log.sender import OUTCOME_TIMEOUT_S, RETRY_S
 from app_framework.distribution.log.table_feed import FAILURES_TOLERATED
+from app_framework.distribution.protocol.table_write import Caller, TableWrite
+from app_framework.distribution.serving.table_service import read_change
 from app_framework.errors import ServiceUnavailableError, UserError, near_matches
 
 if TYPE_CHECKING:

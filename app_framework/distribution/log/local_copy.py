@@ -15,6 +15,7 @@ from app_framework.database.versions.history import has_hidden_columns, rows_sin
 from app_framework.database.versions.receipt import DISCARDED_COPY, LOG_POSITION, WRITTEN_LOG, Receipt, Receipts
 from app_framework.database.versions.reviews import LastWrites
 from app_framework.database.versions.version import Branch, Ledger
+from app_framework.distribution.comparison.digests import digest_rows
 from app_framework.distribution.log.payloads import list_columns, measure_rows
 from app_framework.distribution.log.progress import JobQueue
 from app_framework.distribution.log.records import Position, Step, TablePosition, TableState
@@ -27,7 +28,6 @@ from app_framework.distribution.log.table_rows import (
     load_master,
 )
 from app_framework.distribution.protocol.json_documents import read_json, write_json
-from app_framework.distribution.shared.digests import digest_rows
 
 if TYPE_CHECKING:
     from app_framework.database import Database

@@ -12,8 +12,8 @@ from app_framework.database.commits.request_keys import RequestKey, digest_write
 from app_framework.database.errors import BranchConflictError, BranchExistsError, InvalidRowsError, NoSuchBranchError
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import Receipt
-from app_framework.distribution.forwarding.table_write import Caller, TableWrite, list_sent_fields
 from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.protocol.table_write import Caller, TableWrite, list_sent_fields
 from app_framework.errors import UserError
 from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.olap.partial.query import CHUNK_BYTES

@@ -44,10 +44,10 @@ from app_framework.security.changes import DataChange
 
 if TYPE_CHECKING:
     from app_framework.database.model.schema import TableSchema
-    from app_framework.distribution.forwarding.guard import WriteGuard
+    from app_framework.distribution.comparison.records import NodeRecord
     from app_framework.distribution.log.local_copy import LocalCopy
     from app_framework.distribution.log.requests import LogRequest
-    from app_framework.distribution.shared.records import NodeRecord
+    from app_framework.distribution.serving.write_guard import WriteGuard
 
 
 @dataclass(frozen=True, slots=True)

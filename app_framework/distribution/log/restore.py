@@ -11,8 +11,6 @@ from app_framework.database.errors import UnknownTableError
 from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.forwarding.table_write import TableWrite
-from app_framework.distribution.log.former_log import FormerLog
 from app_framework.distribution.log.payloads import fit_rows
 from app_framework.distribution.log.records import Head, create_id
 from app_framework.distribution.log.requests import LogRequest
@@ -20,6 +18,8 @@ from app_framework.distribution.log.restored_branches import describe_branches, 
 from app_framework.distribution.log.restored_receipts import create_sentinel, restore_receipts
 from app_framework.distribution.log.row_log import LogView
 from app_framework.distribution.log.table_history import TableHistory, read_history
+from app_framework.distribution.log.upgrades import FormerLog
+from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:

@@ -13,13 +13,13 @@ from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.errors import MemoryLimitError
 from app_framework.database.incoming.row_formats import UnreadableBodyError
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
-from app_framework.distribution.forwarding.remote_refusals import is_refusal
 from app_framework.distribution.log.peers import APPEND
 from app_framework.distribution.log.progress import tag_request
 from app_framework.distribution.log.requests import LogReply, LogRequest
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json
+from app_framework.distribution.protocol.remote_refusals import is_refusal
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 from app_framework.messaging.errors import MessengerError, NoRespondersError, RemoteError
 

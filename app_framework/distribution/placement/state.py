@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from app_framework.distribution.copies.cube_copies import CubeCopies
+    from app_framework.distribution.forwarding.shared_tables import SharedTables
     from app_framework.distribution.placement.cube import PlacedCube
-    from app_framework.distribution.shared.writer import SharedTables
 
 
 @dataclass(frozen=True, slots=True)

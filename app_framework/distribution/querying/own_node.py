@@ -17,10 +17,10 @@ from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.checks.digests import LOOKED_UP, NodeDigests, weigh
 from app_framework.distribution.checks.joined_tables import TableCopy
 from app_framework.distribution.errors import PartTooLargeError
-from app_framework.distribution.forwarding.branch_service import BRANCH, BranchService
-from app_framework.distribution.forwarding.table_service import TableService
-from app_framework.distribution.forwarding.table_write import WRITE
+from app_framework.distribution.protocol.table_write import WRITE
 from app_framework.distribution.querying.scatter_gather import requested_versions
+from app_framework.distribution.serving.branch_service import BRANCH, BranchService
+from app_framework.distribution.serving.table_service import TableService
 from app_framework.olap.errors import UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.partial.query import PartialCuboid, PartialQuery, Table
 
@@ -33,10 +33,10 @@ if TYPE_CHECKING:
     from app_framework.distribution.data_cube import DataCube
     from app_framework.distribution.discovery.data_cube_registry import DataCubeRegistry
     from app_framework.distribution.discovery.view import View
-    from app_framework.distribution.forwarding.guard import WriteGuard
     from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.model.published_model import PublishedModel
     from app_framework.distribution.protocol.contribution import JoinedTable
+    from app_framework.distribution.serving.write_guard import WriteGuard
     from app_framework.olap.model.definition import MeasureDefinition
     from app_framework.olap.query import CubeQuery
 

@@ -8,7 +8,7 @@ import pytest
 
 from app_framework.database import Database, Table
 from app_framework.database.engine.stand_ins import StandInError
-from app_framework.distribution.shared.digests import TableDigests
+from app_framework.distribution.comparison.digests import TableDigests
 
 pytestmark = pytest.mark.promise
 

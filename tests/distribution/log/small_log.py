@@ -9,8 +9,6 @@ from app_framework.database import Database, Table
 from app_framework.database.feeding.log_store import ALL_TABLES, LogStore
 from app_framework.database.model.parts import WholeCopy
 from app_framework.database.model.schema import with_whole_copy
-from app_framework.distribution.forwarding.guard import WriteGuard
-from app_framework.distribution.forwarding.table_write import TableWrite
 from app_framework.distribution.log.appender import Appender
 from app_framework.distribution.log.compactor import LogCompactor
 from app_framework.distribution.log.follower import LogFollower
@@ -19,6 +17,8 @@ from app_framework.distribution.log.records import create_id
 from app_framework.distribution.log.requests import LogRequest
 from app_framework.distribution.log.resolver import Resolver
 from app_framework.distribution.log.row_log import RowLog
+from app_framework.distribution.protocol.table_write import TableWrite
+from app_framework.distribution.serving.write_guard import WriteGuard
 from app_framework.security.cube_rules import CubeRules
 
 PLACEMENT = WholeCopy(("a",), is_stored=True, source="", is_followed=False, digest="", is_logged=True)

@@ -9,9 +9,9 @@ import pytest
 from app_framework.database import BranchConflictError, Database, Insert, Table
 from app_framework.database.errors import ReadOnlyTableError
 from app_framework.database.model.schema import with_whole_copy
-from app_framework.distribution.forwarding.table_write import TableWrite
 from app_framework.distribution.log.records import create_id
 from app_framework.distribution.log.requests import LogRequest
+from app_framework.distribution.protocol.table_write import TableWrite
 from tests.distribution.log.small_log import PLACEMENT, MemoryStore, run_small_node
 
 

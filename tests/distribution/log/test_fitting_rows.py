@@ -12,7 +12,6 @@ from app_framework.database.commits.request import CommitRequest
 from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.forwarding.table_write import TableWrite
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.log import compactor
 from app_framework.distribution.log.checks import check_local_copy
@@ -24,6 +23,7 @@ from app_framework.distribution.log.restore import restore_rows
 from app_framework.distribution.log.row_log import Addition, RowLog
 from app_framework.distribution.log.table_feed import LoggedTableFeed
 from app_framework.distribution.log.table_rows import TableRows
+from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.errors import UserError
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.log.small_log import PLACEMENT, PLANS, MemoryStore, SmallNode, run_small_node

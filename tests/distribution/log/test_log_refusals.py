@@ -17,7 +17,6 @@ from app_framework.database.errors import (
 )
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.forwarding.table_write import TableWrite
 from app_framework.distribution.log import appender, row_log
 from app_framework.distribution.log.admission import Obstacle
 from app_framework.distribution.log.follower import BranchClashError
@@ -26,6 +25,7 @@ from app_framework.distribution.log.records import FORMAT, Draft, Head, Step, cr
 from app_framework.distribution.log.requests import LackingColumnError, LogRequest
 from app_framework.distribution.log.restore import restore_rows
 from app_framework.distribution.log.row_log import HEAD, Addition, EntryGoneError, NewerLogError, Outcome, RowLog
+from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.log.small_log import PLANS, MemoryStore, run_small_node

@@ -6,8 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 from app_framework.cli.program import program
-from app_framework.distribution.shared.origins import list_foreign, recall_origin
-from app_framework.distribution.shared.records import BranchRecord, NodeRecord, list_lost_tables
+from app_framework.distribution.comparison.origins import list_foreign, recall_origin
+from app_framework.distribution.comparison.records import BranchRecord, NodeRecord, list_lost_tables
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.log.committing import app
 from tests.distribution.log.planning import configure, read_total, save, write

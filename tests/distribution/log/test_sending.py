@@ -24,13 +24,13 @@ from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.reviews import Review
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
-from app_framework.distribution.forwarding.table_write import TableWrite
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.distribution.log.cluster_log import ClusterLog
 from app_framework.distribution.log.database_access import CHANGES_MAX, BlockingCallError, DatabaseAccess
 from app_framework.distribution.log.requests import LackingColumnError, LogReply, LogRequest
 from app_framework.distribution.log.sender import RequestSender
 from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import NoRespondersError, RemoteError
 from app_framework.messaging.stream import facts_of

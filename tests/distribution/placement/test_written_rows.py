@@ -11,7 +11,7 @@ import pytest
 from app_framework import Application
 from app_framework.client import AsyncCubes
 from app_framework.database import Database
-from app_framework.distribution.forwarding.table_service import TableService
+from app_framework.distribution.serving.table_service import TableService
 from app_framework.errors import UserError
 from app_framework.testing import UnsettledError
 from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401

@@ -12,7 +12,7 @@ from app_framework.security.cube_rules import CubeRules
 from app_framework.security.protected_data import ProtectedData
 
 if TYPE_CHECKING:
-    from app_framework.distribution.forwarding.table_write import Caller
+    from app_framework.distribution.protocol.table_write import Caller
     from app_framework.security.access_rules import AccessRules
 
 _ALL_TABLES = cast("Collection[str]", ClosedTables(by_default=True))

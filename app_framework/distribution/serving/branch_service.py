@@ -10,14 +10,14 @@ from app_framework.client.cube_writes import BranchChange
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.feeding.refresh import refresh_tables
 from app_framework.database.model.schema import is_elsewhere
-from app_framework.distribution.forwarding.table_write import Caller
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
+from app_framework.distribution.protocol.table_write import Caller
 from app_framework.olap.scenarios.local_branches import describe_change
 
 if TYPE_CHECKING:
     from app_framework.database import Database
-    from app_framework.distribution.forwarding.guard import WriteGuard
+    from app_framework.distribution.serving.write_guard import WriteGuard
     from app_framework.messaging import Call, Messenger
 
 BRANCH = "branch"

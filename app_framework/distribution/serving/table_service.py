@@ -23,14 +23,14 @@ from app_framework.database.model.changes import Change, Delete, Insert
 from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.forwarding.table_write import (
+from app_framework.distribution.protocol.data_cube_requests import REPLIES
+from app_framework.distribution.protocol.table_write import (
     MATCHED,
     TableWrite,
     WriteReply,
     read_message,
     write_message,
 )
-from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.files.settings import FileSettings
 from app_framework.olap.errors import UNKNOWN_BRANCH, QueryError
 from app_framework.olap.execution.deletion import delete_where
@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.schema import TableSchema
     from app_framework.database.versions.history import DataView
-    from app_framework.distribution.forwarding.guard import WriteGuard
     from app_framework.distribution.limits import DistributionLimits
+    from app_framework.distribution.serving.write_guard import WriteGuard
     from app_framework.messaging import Call, Messenger
     from app_framework.olap.model.cube_model import CubeModel
 

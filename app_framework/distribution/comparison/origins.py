@@ -15,8 +15,8 @@ from app_framework.errors import FrameworkError, UserError
 
 if TYPE_CHECKING:
     from app_framework.database.commits.commit_log import CommitLog
-    from app_framework.distribution.shared.digests import TableDigests
-    from app_framework.distribution.shared.records import BranchRecord, NodeRecord
+    from app_framework.distribution.comparison.digests import TableDigests
+    from app_framework.distribution.comparison.records import BranchRecord, NodeRecord
 
 Origin = Mapping[str, tuple[str, str]]
 """For each table, its form and the digest of its rows. The form changes with all else that the digest depends on."""

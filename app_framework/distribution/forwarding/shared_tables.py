@@ -14,28 +14,28 @@ from app_framework.database.errors import NoSuchBranchError, UnknownTableError
 from app_framework.database.model.schema import placement_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
-from app_framework.distribution.forwarding.branch_service import BRANCH, BranchService
 from app_framework.distribution.forwarding.branch_writer import BranchSteps
 from app_framework.distribution.forwarding.cube_writer import STEP_S, refuse_node, write_copies
 from app_framework.distribution.forwarding.forwarder import Forwarder
-from app_framework.distribution.forwarding.table_service import TableService
-from app_framework.distribution.forwarding.table_write import WRITE
 from app_framework.distribution.protocol.contribution import DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, DataCubeFailedError, QueryCubeContext
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import Whole, read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames
+from app_framework.distribution.protocol.table_write import WRITE
 from app_framework.distribution.querying.scatter_gather import all_of
+from app_framework.distribution.serving.branch_service import BRANCH, BranchService
+from app_framework.distribution.serving.table_service import TableService
 from app_framework.errors import near_matches
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.olap.model.aggregation import AGGREGATIONS
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange, CubeCommit
-    from app_framework.distribution.forwarding.guard import WriteGuard
-    from app_framework.distribution.forwarding.table_write import Caller, TableWrite
+    from app_framework.distribution.comparison.copy_comparison import CopyComparison
     from app_framework.distribution.log.database_access import DatabaseAccess
-    from app_framework.distribution.shared.comparison import CopyComparison
+    from app_framework.distribution.protocol.table_write import Caller, TableWrite
+    from app_framework.distribution.serving.write_guard import WriteGuard
     from app_framework.messaging import Call, Messenger
 
 _NAME = "#tables"

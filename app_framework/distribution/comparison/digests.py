@@ -13,7 +13,7 @@ from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.distribution.checks.digests import write_fast_hash
-from app_framework.distribution.shared.records import BranchRecord, Digests
+from app_framework.distribution.comparison.records import BranchRecord, Digests
 from app_framework.olap.model.dimension import Join
 
 if TYPE_CHECKING:

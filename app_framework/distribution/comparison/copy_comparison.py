@@ -19,13 +19,13 @@ from app_framework.cluster.store.records import change_record, follow_records
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of, whole_copy_of
 from app_framework.database.versions.branches import MASTER
+from app_framework.distribution.comparison.digests import TableDigests, find_own_version
+from app_framework.distribution.comparison.origins import BranchOrigins
+from app_framework.distribution.comparison.records import BranchRecord, NodeRecord, compare_records, list_lost_tables
 from app_framework.distribution.errors import InvalidContributionError
 from app_framework.distribution.placement.tables import LOGGED
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.subjects import SubjectNames, token
-from app_framework.distribution.shared.digests import TableDigests, find_own_version
-from app_framework.distribution.shared.origins import BranchOrigins
-from app_framework.distribution.shared.records import BranchRecord, NodeRecord, compare_records, list_lost_tables
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
-from app_framework.distribution.forwarding.table_write import WRITE, TableWrite, WriteReply, read_message, write_message
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
+from app_framework.distribution.protocol.table_write import WRITE, TableWrite, WriteReply, read_message, write_message
 from app_framework.messaging.errors import MessengerError, RemoteError
 from app_framework.olap.partial.query import PartialAnswer, Table
 
