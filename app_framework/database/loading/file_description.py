@@ -16,7 +16,7 @@ from app_framework._internal.text.yaml_text import flow, scalar
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.files.errors import FileRefusedError
 from app_framework.files.formats import FileFormat
-from app_framework.files.reading.column_types import ColumnReading
+from app_framework.files.reading.column_reading import ColumnReading
 from app_framework.files.reading.file_table import FileReader, FileTable
 from app_framework.files.reading.load_progress import NO_PROGRESS, LoadProgress
 from app_framework.files.reading.notation_choice import NotationChoice

@@ -7,7 +7,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
-from app_framework.files.errors import join_names, setting
+from app_framework._internal.tabular.datatype import DataType
+from app_framework.files.errors import FileRefusedError, join_names, setting
 from app_framework.files.file_doubt import DoubtKind
 from app_framework.files.parsing import notation as n
 from app_framework.files.parsing.notation import looks_like
@@ -64,6 +65,47 @@ class ColumnNote:
         return replace(self, advice=advice)
 
 
+NO_NOTE = ColumnNote()
+
+
+def note_on_codes(name: str, texts: Collection[str], key: str, sign: str) -> ColumnNote:
+    """Return why a column is text that would have numbers if the setting `key` named a sign."""
+    example = min(texts, key=lambda text: (text.isdecimal(), text))
+    advice = f"Set {setting(key, sign)} if it is a number, or {advise_keeping(name)}"
+    text = f"text because {example!r} may be a code or a list"
+    return ColumnNote(text, advice, (example,), source_settings={key: sign})
+
+
+def note_on_long_numbers(name: str, longest: str) -> ColumnNote:
+    """Return why a column is text whose numbers fit no type."""
+    advice = f"Set {setting('columns', {name: 'double'})} to round the numbers, or {advise_keeping(name)}"
+    return ColumnNote(f"text because a number would lose digits, such as {longest[:60]!r}", advice, (longest,))
+
+
+def note_on_refusal(refusal: FileRefusedError) -> ColumnNote:
+    """Return why a column is text that could also have been refused."""
+    text = f"text because {refusal.reason}"
+    return ColumnNote(text, refusal.advice, files=refusal.file, advises_setting=True, kind="notation")
+
+
+def refuse_unreadable(name: str, kind: DataType | None, example: str, file: str) -> FileRefusedError:
+    """Return the error for a column that has no text in a known notation."""
+    reason = f"{example!r} is not written like a {kind.name if kind else 'value'} that can be recognised"
+    advice = 'Set `date-format`, such as `date-format: "%d.%m.%Y"`'
+    return FileRefusedError(reason, file=file, column=name, advice=advice)
+
+
+def refuse_ambiguous(
+    name: str, examples: Iterable[str], file: str, possible: Sequence[n.Notation], settings: FileSettings
+) -> FileRefusedError:
+    """Return the error for a column whose texts have other values in each of some notations."""
+    choices = [f"`{notation.setting}`" for notation in possible]
+    if settings.convert_texts:  # the format of a day then holds for all columns, with or without a time
+        choices = [setting("date-format", notation.day) for notation in possible if notation.day] or choices
+    reason = f"{' and '.join(map(repr, examples))} can be read in more than one way"
+    return FileRefusedError(reason, file=file, column=name, advice=f"Set {' or '.join(choices[:3])}")
+
+
 def advise_keeping(column: str) -> str:
     """Return the end of an advice, for users whose column is meant to be text."""
     return f"keep the texts with {setting('columns', {column: 'text'})}"
@@ -117,7 +159,7 @@ def note_on_texts(
         note = _explain_text_type(values, kind, f"Set `convert-texts: true`, or {keeping}")
         return replace(note, advises_setting=True, source_settings={"convert_texts": True})
     if not kind or len(others) >= len(values):
-        return ColumnNote()
+        return NO_NOTE
     if kind == "number" and not others and not settings.negative_mark and (marks := n.find_marks(values)):
         text = f"text because the sign of amounts with {' and '.join(sorted(marks))} is unclear"
         advice = "Set `negative-mark: DR` as in a bank statement, or `negative-mark: CR` as in a ledger"
@@ -128,7 +170,7 @@ def note_on_texts(
             text = f"text because {conflict[0]!r} and {conflict[1]!r} are dates in different notations"
             return ColumnNote(text, f"Write all of them in the same way, or {keeping}", conflict)
         if are_codes or (kind == "number" and converts(values, is_lenient)) or all(map(str.isdecimal, values)):
-            return ColumnNote()
+            return NO_NOTE
         powers = [value for value in values if _POWER.fullmatch(value)]
         if 0 < len(powers) < len(values) and converts({*values} - {*powers}, is_lenient):
             hint = f"Set {setting('columns', {name: 'double'})} if it is a number"

@@ -40,7 +40,8 @@ from app_framework.files.parsing.prepared_file import (
 from app_framework.files.parsing.text_file import FILE_NUMBER, ROW, TextFile, all_rows, joined, select_by_file
 from app_framework.files.reading.column_naming import AS_IN_FILES, ColumnNaming
 from app_framework.files.reading.column_notes import add_null_words
-from app_framework.files.reading.column_types import ColumnReading, ColumnTypes
+from app_framework.files.reading.column_reading import ColumnReading
+from app_framework.files.reading.column_types import ColumnTypes
 from app_framework.files.reading.file_notations import FileNotations, FileStyle, MixedNotation
 from app_framework.files.reading.file_sets import advice_for, doubt_columns, doubt_rows, file_parts, find_partition
 from app_framework.files.reading.load_progress import NO_PROGRESS, LoadProgress
