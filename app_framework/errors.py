@@ -19,6 +19,16 @@ NEAR_KNOWN_MAX = 1_000
 They keep the refusal of an unknown name fast.
 """
 
+__all__ = [
+    "FrameworkError",
+    "NoSuchNameError",
+    "RepeatRequestError",
+    "RolledBackError",
+    "ServiceUnavailableError",
+    "TransactionError",
+    "UserError",
+]
+
 
 class UserError(Exception):
     """Raised for an error of the caller. The message says what is wrong, where, and how to correct it."""

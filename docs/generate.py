@@ -27,6 +27,7 @@ from pydantic_core import PydanticUndefined
 from app_framework import boot
 from app_framework.boot import ApplicationContext, ConfigProperties, Duration, SecretStr
 from app_framework.boot.actuator import EndpointRegistry
+from app_framework.boot.config.properties import ConfigGlob
 from app_framework.boot.starters import discover_starters
 from app_framework.cli.program import program
 from app_framework.engines.autoconfigure import EnginesAutoConfiguration
@@ -157,7 +158,7 @@ def _type(annotation: Any, marks: tuple[object, ...] = ()) -> str:
 _NAMED: tuple[tuple[object, str], ...] = (
     (boot.DataSize, "size"),
     (boot.ConfigPath, "path"),
-    (boot.ConfigGlob, "path pattern"),
+    (ConfigGlob, "path pattern"),
 )
 _TYPES: Mapping[object, str] = {
     str: "text",

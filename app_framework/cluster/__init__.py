@@ -29,7 +29,6 @@ if TYPE_CHECKING:
         Decision as Decision,
         NodeDocument as NodeDocument,
     )
-    from app_framework.cluster.store.interface import Change as Change, ConsensusStore as ConsensusStore, Entry as Entry
 
 lazy_exports(
     globals(),
@@ -46,6 +45,5 @@ lazy_exports(
         ],
         "app_framework.cluster.service": ["ClusterService"],
         "app_framework.cluster.state.view": ["ClusterView", "Decision", "NodeDocument"],
-        "app_framework.cluster.store.interface": ["Change", "ConsensusStore", "Entry"],
     },
 )

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
         CommitNews as CommitNews,
     )
     from app_framework.database.database import Database as Database
-    from app_framework.database.engine.stream import RowStream as RowStream
     from app_framework.database.errors import (
         BranchConflictError as BranchConflictError,
         BranchExistsError as BranchExistsError,
@@ -40,10 +39,8 @@ if TYPE_CHECKING:
         UnknownTableError as UnknownTableError,
         VersionGoneError as VersionGoneError,
     )
-    from app_framework.database.expressions.parser import Expression as Expression, ExpressionParser as ExpressionParser
     from app_framework.database.limits import DatabaseLimits as DatabaseLimits
     from app_framework.database.model.changes import (
-        BadRow as BadRow,
         Commit as Commit,
         Condition as Condition,
         Delete as Delete,
@@ -58,11 +55,11 @@ lazy_exports(
     globals(),
     {
         "app_framework._internal.tabular.columns": ["Column"],
+        "app_framework._internal.tabular.datatype": ["DataType"],
         "app_framework._internal.tabular.errors": ["DatabaseError", "EngineError"],
         "app_framework._internal.tabular.row_problems": ["RowProblem"],
         "app_framework.database.commits.commit_listener": ["CommitListener", "CommitNews"],
         "app_framework.database.database": ["Database"],
-        "app_framework.database.engine.stream": ["RowStream"],
         "app_framework.database.errors": [
             "BranchConflictError",
             "BranchExistsError",
@@ -82,10 +79,8 @@ lazy_exports(
             "UnknownTableError",
             "VersionGoneError",
         ],
-        "app_framework.database.expressions.parser": ["Expression", "ExpressionParser"],
         "app_framework.database.limits": ["DatabaseLimits"],
-        "app_framework.database.model.changes": ["BadRow", "Commit", "Condition", "Delete", "Insert"],
-        "app_framework._internal.tabular.datatype": ["DataType"],
+        "app_framework.database.model.changes": ["Commit", "Condition", "Delete", "Insert"],
         "app_framework.database.model.schema": ["Reference", "Table", "TableSchema"],
         "app_framework.database.model.source": ["Source"],
         "app_framework.database.versions.receipt": ["Receipt"],

@@ -1,8 +1,4 @@
-"""Feeds: commit rows from arriving files and messages to tables.
-
-feed = DirectoryFeed("deliveries", database.tables["sales"], Folder(Path("incoming")), database)
-await feed.start()
-"""
+"""Feeds: commit rows from arriving files and messages to tables."""
 
 from __future__ import annotations
 
@@ -11,8 +7,6 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.feeds.directory import DirectoryFeed as DirectoryFeed
-    from app_framework.feeds.feed import Feed as Feed, FeedState as FeedState
     from app_framework.feeds.folder import Folder as Folder
     from app_framework.feeds.streams.tables import StreamTables as StreamTables
     from app_framework.feeds.subject import FeedOverloadedError as FeedOverloadedError, SubjectFeed as SubjectFeed
@@ -20,8 +14,6 @@ if TYPE_CHECKING:
 lazy_exports(
     globals(),
     {
-        "app_framework.feeds.directory": ["DirectoryFeed"],
-        "app_framework.feeds.feed": ["Feed", "FeedState"],
         "app_framework.feeds.folder": ["Folder"],
         "app_framework.feeds.streams.tables": ["StreamTables"],
         "app_framework.feeds.subject": ["FeedOverloadedError", "SubjectFeed"],

@@ -1,9 +1,4 @@
-"""Login with a browser: sessions that all nodes of a cluster accept, and the pages to begin and end them.
-
-def name_of(key: SessionKey, cookie: str) -> str | None:
-    document = key.open("session", cookie)  # None if this cluster did not begin the session
-    return Session.of(document).name if document else None
-"""
+"""Login with a browser: sessions that all nodes of a cluster accept, and the pages to begin and end them."""
 
 from __future__ import annotations
 
@@ -12,6 +7,11 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.login.session import Session as Session, SessionKey as SessionKey
+    from app_framework.login.session import Session as Session
 
-lazy_exports(globals(), {"app_framework.login.session": ["Session", "SessionKey"]})
+lazy_exports(
+    globals(),
+    {
+        "app_framework.login.session": ["Session"],
+    },
+)

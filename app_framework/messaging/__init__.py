@@ -22,11 +22,8 @@ if TYPE_CHECKING:
         Message as Message,
         Subscription as Subscription,
     )
-    from app_framework.messaging.connection import NatsConnection as NatsConnection, NatsSource as NatsSource
-    from app_framework.messaging.credentials import NatsCredentials as NatsCredentials, NatsUser as NatsUser
     from app_framework.messaging.direct import (
         BadTicketError as BadTicketError,
-        DirectStreams as DirectStreams,
         TooManyTicketsError as TooManyTicketsError,
     )
     from app_framework.messaging.errors import (
@@ -48,22 +45,12 @@ if TYPE_CHECKING:
         Messengers as Messengers,
         UnknownMessengerError as UnknownMessengerError,
     )
-    from app_framework.messaging.nats_bus import NatsBus as NatsBus
     from app_framework.messaging.rpc import (
-        HeaderExchange as HeaderExchange,
-        MessengerLimits as MessengerLimits,
         Reply as Reply,
         TooManyRequestsError as TooManyRequestsError,
         Traffic as Traffic,
     )
-    from app_framework.messaging.server import NatsServer as NatsServer, free_port as free_port
-    from app_framework.messaging.server_binary import (
-        NatsBinaryMissingError as NatsBinaryMissingError,
-        check_version as check_version,
-        find_binary as find_binary,
-        server_version as server_version,
-    )
-    from app_framework.messaging.server_config import NatsServerSettings as NatsServerSettings
+    from app_framework.messaging.server_binary import NatsBinaryMissingError as NatsBinaryMissingError
     from app_framework.messaging.service import Call as Call, Service as Service
     from app_framework.messaging.typed.declarations import Delivery as Delivery, on_message as on_message
     from app_framework.messaging.typed.message_type import (
@@ -76,9 +63,7 @@ lazy_exports(
     globals(),
     {
         "app_framework.messaging.bus": ["Bus", "BusEvent", "Message", "Subscription"],
-        "app_framework.messaging.connection": ["NatsConnection", "NatsSource"],
-        "app_framework.messaging.credentials": ["NatsCredentials", "NatsUser"],
-        "app_framework.messaging.direct": ["BadTicketError", "DirectStreams", "TooManyTicketsError"],
+        "app_framework.messaging.direct": ["BadTicketError", "TooManyTicketsError"],
         "app_framework.messaging.errors": [
             "DeadlineExceededError",
             "DisconnectedError",
@@ -95,22 +80,8 @@ lazy_exports(
         "app_framework.messaging.memory": ["MemoryNetwork"],
         "app_framework.messaging.messenger": ["Messenger"],
         "app_framework.messaging.messengers": ["Messengers", "UnknownMessengerError"],
-        "app_framework.messaging.nats_bus": ["NatsBus"],
-        "app_framework.messaging.rpc": [
-            "HeaderExchange",
-            "MessengerLimits",
-            "Reply",
-            "TooManyRequestsError",
-            "Traffic",
-        ],
-        "app_framework.messaging.server": ["NatsServer", "free_port"],
-        "app_framework.messaging.server_binary": [
-            "NatsBinaryMissingError",
-            "check_version",
-            "find_binary",
-            "server_version",
-        ],
-        "app_framework.messaging.server_config": ["NatsServerSettings"],
+        "app_framework.messaging.rpc": ["Reply", "TooManyRequestsError", "Traffic"],
+        "app_framework.messaging.server_binary": ["NatsBinaryMissingError"],
         "app_framework.messaging.service": ["Call", "Service"],
         "app_framework.messaging.typed.declarations": ["Delivery", "on_message"],
         "app_framework.messaging.typed.message_type": ["InvalidMessageError", "message"],

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
         UnknownMeasureError as UnknownMeasureError,
         UnknownVersionError as UnknownVersionError,
     )
-    from app_framework.olap.execution.cellstream import CellStream as CellStream
     from app_framework.olap.execution.deletion import delete_where as delete_where
     from app_framework.olap.execution.drillthrough import (
         Drillthrough as Drillthrough,
@@ -53,19 +52,14 @@ if TYPE_CHECKING:
         PartialState as PartialState,
         StatePart as StatePart,
     )
-    from app_framework.olap.model.cube_model import CubeModel as CubeModel, Measure as Measure
+    from app_framework.olap.model.cube_model import Measure as Measure
     from app_framework.olap.model.definition import (
         CatalogDefinition as CatalogDefinition,
         CubeDefinition as CubeDefinition,
     )
     from app_framework.olap.model.dimension import Dimension as Dimension, Hierarchy as Hierarchy, Level as Level
     from app_framework.olap.model.reader import read_model as read_model
-    from app_framework.olap.modeler import (
-        ModelChange as ModelChange,
-        Modeler as Modeler,
-        build_catalogs as build_catalogs,
-        build_cubes as build_cubes,
-    )
+    from app_framework.olap.modeler import ModelChange as ModelChange, Modeler as Modeler, build_cubes as build_cubes
     from app_framework.olap.planner.plan import QueryPlan as QueryPlan
     from app_framework.olap.planner.rewrites import Rewrites as Rewrites
     from app_framework.olap.query import CubeQuery as CubeQuery, Order as Order, Top as Top
@@ -92,7 +86,6 @@ lazy_exports(
             "UnknownMeasureError",
             "UnknownVersionError",
         ],
-        "app_framework.olap.execution.cellstream": ["CellStream"],
         "app_framework.olap.execution.deletion": ["delete_where"],
         "app_framework.olap.execution.drillthrough": ["Drillthrough", "RowSet", "RowSetColumn"],
         "app_framework.olap.interfaces": ["Queryable"],
@@ -105,11 +98,11 @@ lazy_exports(
             "PartialState",
             "StatePart",
         ],
-        "app_framework.olap.model.cube_model": ["CubeModel", "Measure"],
+        "app_framework.olap.model.cube_model": ["Measure"],
         "app_framework.olap.model.definition": ["CatalogDefinition", "CubeDefinition"],
         "app_framework.olap.model.dimension": ["Dimension", "Hierarchy", "Level"],
         "app_framework.olap.model.reader": ["read_model"],
-        "app_framework.olap.modeler": ["ModelChange", "Modeler", "build_catalogs", "build_cubes"],
+        "app_framework.olap.modeler": ["ModelChange", "Modeler", "build_cubes"],
         "app_framework.olap.planner.plan": ["QueryPlan"],
         "app_framework.olap.planner.rewrites": ["Rewrites"],
         "app_framework.olap.query": ["CubeQuery", "Order", "Top"],

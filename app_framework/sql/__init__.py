@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 from app_framework._internal.lazy_exports import lazy_exports
 
 if TYPE_CHECKING:
-    from app_framework.sql.database import DatabaseSettings as DatabaseSettings, SqlDatabase as SqlDatabase
     from app_framework.sql.errors import (
         DiscardedChangesError as DiscardedChangesError,
         MigrationError as MigrationError,
@@ -36,7 +35,6 @@ if TYPE_CHECKING:
 lazy_exports(
     globals(),
     {
-        "app_framework.sql.database": ["DatabaseSettings", "SqlDatabase"],
         "app_framework.sql.errors": [
             "DiscardedChangesError",
             "MigrationError",

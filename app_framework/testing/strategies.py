@@ -44,6 +44,18 @@ try:
 except ImportError as error:
     raise HypothesisMissingError from error
 
+__all__ = [
+    "DistributedCase",
+    "GeneratedModel",
+    "HypothesisMissingError",
+    "aggregating",
+    "distributed_cubes",
+    "models",
+    "questions",
+    "rows",
+    "splits",
+]
+
 Row = Mapping[str, object]
 QueryDocument = Mapping[str, Any]
 CITIES = {"Graz": "AT", "Wien": "AT", "Bern": "CH", "Genf": None, "": "CH", "É": "FR"}

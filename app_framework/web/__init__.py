@@ -23,8 +23,7 @@ if TYPE_CHECKING:
         WebApp as WebApp,
     )
     from app_framework.web.application.guards import requires as requires
-    from app_framework.web.asgi import asgi_app as asgi_app
-    from app_framework.web.autowired import Autowired as Autowired, autowired_types as autowired_types
+    from app_framework.web.autowired import Autowired as Autowired
     from app_framework.web.errors import (
         BodyTooLargeError as BodyTooLargeError,
         ForeignRequestError as ForeignRequestError,
@@ -48,8 +47,7 @@ lazy_exports(
         "app_framework.web.access": ["principal_of"],
         "app_framework.web.app": ["Direct", "Later", "Routes", "WebApp"],
         "app_framework.web.application.guards": ["requires"],
-        "app_framework.web.asgi": ["asgi_app"],
-        "app_framework.web.autowired": ["Autowired", "autowired_types"],
+        "app_framework.web.autowired": ["Autowired"],
         "app_framework.web.errors": [
             "BodyTooLargeError",
             "ForeignRequestError",

@@ -8,22 +8,19 @@ from pkgutil import resolve_name
 from typing import Any
 
 RECEIVED = {
-    "backup": "Backup",
-    "boot": "AddressBound ApplicationContext Availability BackgroundTask ConditionContext ConditionReport Definition "
-    "EndpointRegistry Environment Events FailureReport Metrics Ready RequestScope Started Stopping TaskSupervisor",
+    "boot": "ApplicationContext Availability BackgroundTask ConditionContext ConditionReport Environment Events "
+    "FailureReport Metrics Ready RequestScope Started Stopping TaskSupervisor",
     "client": "Answer AsyncBulkInsert AsyncCube AsyncCubes AsyncFollowing AsyncKeyedTable AsyncSession AsyncTables "
     "BulkInsert CellRows Changes Column ConflictingVersion Cube CubeCommit CubeDistribution Cubes DocumentChange "
     "Following KeyedTable MaskReport Progress QueryResult Rows Session Subscription Tables",
     "cluster": "ClusterService ClusterView Decision NodeDocument",
-    "database": "BadRow Branch Commit CommitNews Database Receipt RowProblem RowStream TableSchema",
-    "distribution": "Contribution CubeCommit DataCube DataNode Distribution FederatedModel MaskReport PublishedModel "
-    "QueryCube Refusal Topology",
-    "documents": "ClusterTransactions CompareExchange DocumentDatabase DocumentDatabases OngoingTasks Subscriptions",
-    "inference": "InferredApplication InferredCube",
+    "database": "Branch Commit CommitNews Database Receipt RowProblem TableSchema",
+    "distribution": "CubeCommit DataNode Distribution MaskReport QueryCube",
+    "documents": "DocumentDatabases Subscriptions",
     "messaging": "Call Delivery Messages Messengers Service Subscription Traffic",
-    "olap": "CellColumn CellSet CellStream Cube CubeDefinition CubeModel Dimension Hierarchy Level ModelChange "
-    "QueryPlan QueryProblem RowSet RowSetColumn",
-    "sql": "Migrations SqlDatabase",
+    "olap": "CellColumn CellSet Cube CubeDefinition Dimension Hierarchy Level ModelChange QueryPlan QueryProblem "
+    "RowSet RowSetColumn",
+    "sql": "Migrations",
     "tables": "KeyedTables",
     "testing": "ApplicationNode Asked CubeResult DataNode Plan QueryNode RowsResult RunningQuestion",
     "verify": "Difference Proof Report",

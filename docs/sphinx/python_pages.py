@@ -7,12 +7,10 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterator
-from functools import cached_property
-from operator import attrgetter
 
 from sphinx.pycode import ModuleAnalyzer
 
-from docs.exports import FEATURED, NOT_NEEDED, list_exports, list_featured
+from docs.exports import FEATURED, list_exports, list_featured
 
 EXAMPLE = re.compile(r"(^\S.*\n\n)(?=    )", re.MULTILINE)
 """The end of a paragraph that is followed by indented code."""
@@ -24,18 +22,16 @@ def write_package_pages(packages: list[str]) -> Iterator[str]:
     first_names: dict[int, str] = {}
     for package in packages:
         entries = [f"{package}\n{'=' * len(package)}", f".. automodule:: {package}"]
-        sections = _divide_names(package)
-        members = [name for name in sections[NOT_NEEDED] if "." in name]
-        for heading, names in sections.items():
+        for heading, names in _divide_names(package).items():
             if heading and names:
                 entries.append(f"{heading}\n{'-' * len(heading)}")
             for name in names:
-                value = attrgetter(name)(sys.modules[package])
+                value = getattr(sys.modules[package], name)
                 if callable(value) and (first := first_names.get(id(value))):
                     entries.append(f".. py:data:: {name}\n\n   The same as :py:obj:`{first}`.")
                 else:
                     first_names[id(value)] = f"{package}.{name}"
-                    entries.append(_write_entry(name, value, members))
+                    entries.append(_write_entry(name, value))
         yield "\n\n".join(entries) + "\n"
 
 
@@ -48,29 +44,19 @@ def link_featured(overview: str) -> str:
 
 def _divide_names(package: str) -> dict[str, list[str]]:
     """Return the names of a package by the heading of their section. The first one may have no heading."""
-    common, not_needed = (
-        [name for place, name in list_featured(heading) if place == package]
-        for heading in ("For applications", NOT_NEEDED)
-    )
-    others = [name for name in list_exports(package) if name not in (*common, *not_needed)]
-    if not common:
-        return {"": others, NOT_NEEDED: not_needed}
-    return {"For applications": common, "For starters and special cases": others, NOT_NEEDED: not_needed}
+    common = [name for place, name in list_featured("For applications") if place == package]
+    others = [name for name in list_exports(package) if name not in common]
+    return {"For applications": common, "For starters and special cases": others} if common else {"": others}
 
 
-def _write_entry(name: str, value: object, members_apart: list[str]) -> str:
-    if isinstance(value, property | cached_property):
-        return f".. autoproperty:: {name}"
+def _write_entry(name: str, value: object) -> str:
     if inspect.isroutine(value):
         return f".. autofunction:: {name}"
     if inspect.isclass(value):
         if not value.__module__.startswith("app_framework"):
             return f".. py:class:: {name}\n\n   The same as `{value.__module__}.{value.__name__}`."
         foreign = (each.__name__ for each in value.__mro__ if not each.__module__.startswith("app_framework"))
-        entry = f".. autoclass:: {name}\n   :members:\n   :inherited-members: {', '.join(foreign)}"
-        if apart := [each.removeprefix(f"{name}.") for each in members_apart if each.startswith(f"{name}.")]:
-            entry += f"\n   :exclude-members: +{', '.join(apart)}"
-        return entry
+        return f".. autoclass:: {name}\n   :members:\n   :inherited-members: {', '.join(foreign)}"
     lines = _describe_value(name, value).splitlines()
     convert_docstring(None, lines)
     return f".. py:data:: {name}\n\n" + textwrap.indent("\n".join(lines), "   ")

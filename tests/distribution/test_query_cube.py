@@ -17,7 +17,8 @@ from app_framework._internal.trace import current_traceparent, with_traceparent
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database import Database, Insert, Table
 from app_framework.database.feeding.source_status import SourceStatus
-from app_framework.distribution import DataCube, QueryCube
+from app_framework.distribution import QueryCube
+from app_framework.distribution.data_cube import DataCube
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.limits import DistributionLimits
 from app_framework.errors import ServiceUnavailableError
@@ -26,7 +27,8 @@ from app_framework.olap import Catalog, Cube, CubeDefinition, CubeQuery, Drillth
 from app_framework.olap.continuous.service import AnswerMessage, ContinuousQueries, FailureMessage
 from app_framework.olap.errors import UnknownLevelError, UnknownMeasureError
 from app_framework.olap.interfaces import Queryable
-from app_framework.olap.partial import PartialAnswer, PartialExecutor, PartialQuery
+from app_framework.olap.partial.executor import PartialExecutor
+from app_framework.olap.partial.query import PartialAnswer, PartialQuery
 from app_framework.testing import CubeTester, DataNode, DistributionTestHelper, QueryNode
 from app_framework.testing.virtual_time import until
 

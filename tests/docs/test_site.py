@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser
 
-from docs.exports import NOT_NEEDED, list_exports, list_featured, list_packages
+from docs.exports import list_exports, list_featured, list_packages
 from tests.architecture.documented_packages import DOCUMENTED
 from tests.chromium import chromium, needs_chromium  # noqa: F401
 from tests.docs.page import ROOT
@@ -121,14 +121,6 @@ def test_guides_link_our_names_and_no_others(site: Path) -> None:
     assert {"app_framework.component", "app_framework.Environment"} <= list_links("concepts/components.html")
     guides = {name for page in site.glob("how-to/*.html") for name in list_links(f"how-to/{page.name}")}
     assert guides.isdisjoint({"app_framework.olap.Order", "app_framework.boot.Origin"})
-
-
-def test_parts_that_users_do_not_need_are_described_apart(site: Path) -> None:
-    names = list_featured(NOT_NEEDED)
-    assert ("app_framework.olap", "build_catalogs") in names
-    for package, name in names:
-        page = (site / f"reference/python/{package}.html").read_text(encoding="utf-8")
-        assert f'id="{package}.{name}"' in page.partition('id="parts-that-you-do-not-need"')[2]
 
 
 def test_only_constructors_that_users_call_are_shown(site: Path) -> None:

@@ -229,7 +229,7 @@ class _RolledBack(ContextDecorator):
     async def _begin(self) -> None:
         from sqlalchemy import inspect
 
-        from app_framework.sql import SqlDatabase
+        from app_framework.sql.database import SqlDatabase
         from app_framework.testing.application.uncommitted_writes import UncommittedWrites
 
         context = self._context

@@ -11,7 +11,8 @@ from app_framework.database.errors import WriteRefusedError
 from app_framework.olap.access.caller import UnknownUserError, find_caller
 from app_framework.olap.access.user_changes import check_user_change
 from app_framework.olap.errors import QueryError
-from app_framework.security import AccessRule, AccessRules, Principal, Role
+from app_framework.security import AccessRule, Principal, Role
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.changes import DataChange
 from app_framework.security.cube_rules import CubeRule, CubeRules
 

@@ -25,10 +25,10 @@ from app_framework.olap import (
     TooLargeError,
     UnknownCubeError,
     UnknownVersionError,
-    build_catalogs,
 )
 from app_framework.olap.execution import arrow
 from app_framework.olap.execution.drillthrough import plan_rows, write_count, write_rows
+from app_framework.olap.modeler import build_catalogs
 from app_framework.testing import GoldenFiles
 from tests.examples import examples
 from tests.olap.generated_cube import (

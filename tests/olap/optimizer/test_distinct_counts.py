@@ -16,7 +16,8 @@ import pytest
 from app_framework.database import Condition, Database, DatabaseLimits, Delete, Insert, Source, Table
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, Rewrites
-from app_framework.olap.partial import PartialCell, PartialCuboid, PartialExecutor, PartialQuery
+from app_framework.olap.partial.executor import PartialExecutor
+from app_framework.olap.partial.query import PartialCell, PartialCuboid, PartialQuery
 from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
 from tests.olap.partial.splitting import SplitCube
