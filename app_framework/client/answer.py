@@ -15,7 +15,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 from uuid import UUID
 
-from app_framework._internal.result_warnings import DOCUMENTS, count_left_out, has_faults
+from app_framework._internal.result_warnings import DOCUMENTS, has_faults
 from app_framework._internal.text.format import Format, FormatError, NumberFormat, time_format
 from app_framework.client.access.json_answer import JsonAnswer
 from app_framework.client.errors import UnavailableProblemError
@@ -26,7 +26,6 @@ from app_framework.client.text import (
     cell_text,
     float_texts,
     html_table,
-    left_out_text,
     missing_text,
     terminal_width,
     text_table,
@@ -440,12 +439,6 @@ class Answer(Rows):
             raise ValueError(f"the columns are levels of the answer: {', '.join(self._levels) or 'it has none'}")
         model = self.source.describe_for_chart(self) if self.source else ChartModel({}, self.__getitem__)
         return plot_answer(self, model, kind, by)
-
-    @property
-    def note(self) -> str:
-        """The sentences that say which data the answer lacks. The text is empty if it lacks nothing."""
-        unmarked = {} if count_left_out(self.missing) else self.left_out  # from nodes before release 0.6
-        return " ".join(filter(None, [super().note, left_out_text(unmarked)]))
 
     def list_remarks(self) -> list[str]:
         """Return the sentences that are shown below the rows."""

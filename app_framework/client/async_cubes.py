@@ -76,7 +76,7 @@ class AsyncCubes:
         """
         queries = [query_document(**query) for query in questions]
         return [
-            self[query.pop("cube")]._attach(answer, query) if isinstance(answer, Answer) else answer
+            self[query.pop("cube")].attach_source(answer, query) if isinstance(answer, Answer) else answer
             for query, answer in zip(queries, await self._access.query_all(queries), strict=True)
         ]
 
@@ -188,7 +188,7 @@ class AsyncCube:
             UnavailableProblemError: if a required node does not respond.
         """
         await self.check_measures(query)
-        return self._attach(await self.access.query(self.name, query), query)
+        return self.attach_source(await self.access.query(self.name, query), query)
 
     @with_parameters_of(write_query)
     def follow(self, query: Document) -> AsyncFollowing:
@@ -319,8 +319,8 @@ class AsyncCube:
             (cube := await self.access.describe(self.name)).get("idempotent") or write.counts_once(cube)
         ):
             raise UserError(
-                f"Cube {self.name!r} takes no `idempotency_key` for {write.table!r}, because it is a query cube or its"
-                " node runs an earlier release. The write would count each time."
+                f"Cube {self.name!r} takes no `idempotency_key` for {write.table!r}, because it is a query cube."
+                " The write would count each time."
             )
         return await self.access.write(self.name, write)
 
@@ -349,22 +349,22 @@ class AsyncCube:
             question: the query as a JSON document.
             accept: the wanted media type.
         """
-        return (await self._ask(door, question, accept))[0]
+        return (await self.export(door, question, accept))[0]
 
-    async def _ask(self, endpoint: str, query: Mapping[str, Any], accept: str | None) -> tuple[bytes, str]:
+    async def export(self, endpoint: str, query: Mapping[str, Any], accept: str | None) -> tuple[bytes, str]:
         """Return an undecoded result, and why it is partial if its format cannot say so."""
         return await self.access.export(self.name, endpoint, query, accept)
 
     async def _ask_arrow(self, endpoint: str, query: Document) -> pyarrow.Table:
         """Return a result as Arrow. Few people read its metadata, so hints and unrequested gaps cause warnings."""
-        body, note = await self._ask(endpoint, query, ARROW)
+        body, note = await self.export(endpoint, query, ARROW)
         if note and query.get("unavailable") != "partial":
             warn(note)
         table = read_arrow(body)
         warn_of_hints(json.loads((table.schema.metadata or {}).get(b"hints", "[]")))
         return table
 
-    def _attach(self, answer: Answer, query: Document) -> Answer:
+    def attach_source(self, answer: Answer, query: Document) -> Answer:
         """Let an answer know its cube and its query."""
         answer.source = AnswerSource(self, query)
         answer.accepts_marks = query.get("unavailable") == "partial"

@@ -34,6 +34,10 @@ class BackgroundLoop:
                 threading.Thread(target=self._loop.run_forever, name="app-framework-client", daemon=True).start()
             return self._loop
 
+    def owns(self, loop: asyncio.AbstractEventLoop) -> bool:
+        """Return whether an event loop is its own. This starts no thread."""
+        return loop is self._loop
+
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine, and return its result."""
         return run_in(self.loop, work)

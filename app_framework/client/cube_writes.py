@@ -73,7 +73,6 @@ class WrittenVersions:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._known: Mapping[tuple[str, str, str], tuple[int, float]] = {}  # by cube, branch and node
-        self._following: set[tuple[str, str]] = set()  # the cubes and branches that it has created with `follow`
 
     def note(self, cube: str, branch: str, versions: Mapping[str, int]) -> None:
         """Record a write."""
@@ -89,7 +88,6 @@ class WrittenVersions:
     def note_branch(self, cube: str, change: BranchChange) -> None:
         """Record that a branch was created or deleted. Earlier writes under its name are gone."""
         with self._lock:
-            (self._following.add if change.follow else self._following.discard)((cube, change.name))
             self._known = {key: entry for key, entry in self._known.items() if key[:2] != (cube, change.name)}
 
     def require(self, cube: str, query: Mapping[str, Any]) -> dict[str, Any]:
@@ -97,8 +95,7 @@ class WrittenVersions:
         named = (query.get(field) for field in ("levels", "where", "coordinates"))
         is_comparison = any(isinstance(part, Collection) and "@branch" in part for part in named)
         read = str(query.get("branch", "master"))
-        # Release 0.4 would wait in vain for a version of master in an ordinary branch.
-        seen = {read, "master"} if (cube, read) in self._following else {read}
+        seen = {read, "master"}  # a branch may follow master
         found = dict[str, int]()
         now_s = time.monotonic()
         for (name, branch, node), (version, end_s) in self._known.items():

@@ -151,16 +151,6 @@ def missing_text(missing: Sequence[Mapping[str, Any]]) -> str:
     return one_line(describe_warnings(missing, cell_text))
 
 
-def left_out_text(left_out: Mapping[str, int]) -> str:
-    """Return how many documents an answer lacks because they are in conflict.
-
-    >>> left_out_text({"orders": 2})
-    'Without 2 documents of table orders, which are in conflict.'
-    """
-    tables = [f"{count} document{'s' * (count != 1)} of table {table}" for table, count in left_out.items()]
-    return one_line(f"Without {' and '.join(tables)}, which are in conflict.") if tables else ""
-
-
 def _line(cells: Sequence[str], places: Sequence[int], widths: Sequence[int], right: Collection[int]) -> str:
     padded = []
     for place in places:

@@ -231,7 +231,7 @@ class WebApp:
 
         return list(describe_routes(self.api, self.owners, self.settings))
 
-    def _check_routes(self) -> None:
+    def check_routes(self) -> None:
         """Build the API, and log where the application and the node get in each other's way."""
         from app_framework.web.application.start_warnings import warn_of_unclear_access
 
@@ -272,7 +272,7 @@ class RouterLifespans(Lifecycle):
             await self._entered.aclose()  # a component whose start fails is not stopped
             raise
         if owners.is_shared:
-            self.app._check_routes()
+            self.app.check_routes()
         for check in self.app.rule_checks:
             check()
 

@@ -122,7 +122,7 @@ def run_blocking(
     if asyncio._get_running_loop() is context.loop:
         raise FrameworkError("this code runs on the application's event loop: write `await context.run(function, …)`")
     with _explaining(context, *_COMPONENT_ERRORS):
-        return _unpack(_BlockingCall(context, partial(function.call, context, args, kwargs)).wait())
+        return _unpack(_BlockingCall(context, partial(context.run_unit, function, args, kwargs)).wait())
 
 
 class _BlockingCall:

@@ -1,4 +1,4 @@
-"""Calls a function as one unit of work, with components for its `Autowired` parameters."""
+"""A function that runs as one unit of work: its arguments, its `Autowired` parameters, and its call."""
 
 from __future__ import annotations
 
@@ -9,20 +9,16 @@ import inspect
 import weakref
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, TypeAlias, get_args
+from typing import Any, TypeAlias, get_args
 
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, in_thread
 from app_framework.boot.autowiring.annotations import UnresolvableHintError, read_hints, read_signature
 from app_framework.boot.autowiring.forms import is_union
 from app_framework.boot.autowiring.parameters import Parameter, read_parameter
 from app_framework.boot.autowiring.selection import is_value_type
-from app_framework.boot.config.properties import is_model
-from app_framework.boot.graph.wiring import Binding
+from app_framework.boot.graph.definition import Definitions
 from app_framework.boot.injection import is_autowired
 from app_framework.boot.origin import describe, locate, type_name
-
-if TYPE_CHECKING:
-    from app_framework.boot.context import ApplicationContext
 
 BlockingCaller: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
@@ -43,6 +39,7 @@ class UnitFunction:
 
     Attributes:
         signature: its signature without the `Autowired` parameters.
+        owner: the object whose method it is; None for a plain function.
 
     Raises:
         TypeError: when it is a generator, whose body would run after the unit.
@@ -54,9 +51,9 @@ class UnitFunction:
         self._function = self._target = function
         while isinstance(self._target, partial):
             self._target = self._target.func
-        self._owner = getattr(self._target, "__self__", None)
+        self.owner = getattr(self._target, "__self__", None)
         if not inspect.isroutine(self._target):
-            self._owner, self._target = self._target, type(self._target).__call__
+            self.owner, self._target = self._target, type(self._target).__call__
         self._whole = read_signature(function)
         parameters = [
             parameter.replace(annotation=self._read_hint(parameter)) for parameter in self._whole.parameters.values()
@@ -86,48 +83,23 @@ class UnitFunction:
             for name in self._names
         ]
 
-    async def call(
-        self,
-        context: ApplicationContext,
-        args: Sequence[object],
-        kwargs: Mapping[str, object],
-        call_blocking: BlockingCaller = call_in_thread,
-    ) -> Any:
-        """Call it in a new unit, and return its result after the commit. Keywords can replace components."""
-        values = {name: value for name, value in kwargs.items() if name in self._names}
-        values |= self._bind(context, args, {name: kwargs[name] for name in kwargs if name not in values})
-        bindings = []
-        for parameter in [parameter for parameter in self.injected if parameter.name not in values]:
-            if is_model(parameter.type) and not context.assembly.definitions.providing(parameter.type):
-                values[parameter.name] = context.environment.bind(parameter.type)
-            else:
-                bindings.append(await context.provide(parameter))
-        async with context.unit() as scope:
-            if self._owner is not None:
-                for name in context.wiring.looked_up:
-                    if (
-                        context.store.has(name) and context.store.get(name) is self._owner
-                    ):  # for what it takes with `Lazy`
-                        await scope.value_of(Binding(Parameter(name, object), (name,)))
-            values |= {
-                binding.parameter.name: await scope.value_of(binding) for binding in bindings if binding.is_given
-            }
-            bound = self._whole.bind_partial()
-            bound.arguments.update(values)
-            bound.apply_defaults()
-            call = partial(self._function, *bound.args, **bound.kwargs)
-            try:
-                result = call() if inspect.iscoroutinefunction(self._function) else await call_blocking(call)
-                return await result if inspect.isawaitable(result) else result
-            except BaseException as error:
-                if not _is_successful_exit(error):
-                    raise
-                leaving = error
-        raise leaving
-
-    def _bind(
-        self, context: ApplicationContext, args: Sequence[object], kwargs: Mapping[str, object]
+    def collect_arguments(
+        self, definitions: Definitions, args: Sequence[object], kwargs: Mapping[str, object]
     ) -> dict[str, Any]:
+        """Return the caller's arguments by name. Keywords can replace components."""
+        replaced = {name: value for name, value in kwargs.items() if name in self._names}
+        return replaced | self._bind(definitions, args, {name: kwargs[name] for name in kwargs if name not in replaced})
+
+    async def call(self, values: Mapping[str, object], call_blocking: BlockingCaller) -> Any:
+        """Call it with the values of all its parameters that have no default."""
+        bound = self._whole.bind_partial()
+        bound.arguments.update(values)
+        bound.apply_defaults()
+        call = partial(self._function, *bound.args, **bound.kwargs)
+        result = call() if inspect.iscoroutinefunction(self._function) else await call_blocking(call)
+        return await result if inspect.isawaitable(result) else result
+
+    def _bind(self, definitions: Definitions, args: Sequence[object], kwargs: Mapping[str, object]) -> dict[str, Any]:
         """Return the caller's arguments by name. A missing one may be a component that lacks `Autowired`."""
         try:
             return self.signature.bind(*args, **kwargs).arguments
@@ -139,16 +111,16 @@ class UnitFunction:
             missing = (
                 parameter for parameter in self.signature.parameters.values() if parameter.name not in given.arguments
             )
-            if hints := [hint for parameter in missing if (hint := self._suggest_autowired(context, parameter))]:
+            if hints := [hint for parameter in missing if (hint := self._suggest_autowired(definitions, parameter))]:
                 message += f". To receive a component, write {' and '.join(hints)}"
         raise TypeError(message)
 
-    def _suggest_autowired(self, context: ApplicationContext, parameter: inspect.Parameter) -> str:
+    def _suggest_autowired(self, definitions: Definitions, parameter: inspect.Parameter) -> str:
         if parameter.annotation is parameter.empty:
             return f"`{parameter.name}: Autowired[ItsClass]`"
         hint = self._read_hint(parameter)
         wanted = read_parameter(parameter.name, hint).type
-        is_argument = is_value_type(wanted) and not context.assembly.definitions.providing(wanted)
+        is_argument = is_value_type(wanted) and not definitions.providing(wanted)
         return "" if is_argument else f"`{parameter.name}: Autowired[{type_name(hint)}]`"
 
     def _read_hint(self, parameter: inspect.Parameter) -> Any:
@@ -162,7 +134,7 @@ def _is_injected(hint: Any) -> bool:
     return any(map(is_autowired, get_args(hint) if is_union(hint) else (hint,)))
 
 
-def _is_successful_exit(error: BaseException) -> bool:
+def is_successful_exit(error: BaseException) -> bool:
     """Return whether an exception stands for exit code 0, which means committed. click and Typer have an `Exit`."""
     if isinstance(error, SystemExit):
         return error.code in (0, None)

@@ -76,7 +76,7 @@ class OpenContext(ApplicationContext):
         finally:
             await self.shut_down()
 
-    async def _begin(self, wanted: Any) -> None:
+    async def create_on_first_use(self, wanted: Any) -> None:
         """Create the components of a type."""
         await self._require(definition.name for definition in self.assembly.definitions.providing(wanted))
 

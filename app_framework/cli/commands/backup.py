@@ -49,8 +49,8 @@ def _create(
     with cluster_call(), connection.client() as client:
         # Only a majority knows what everything is. Single things can still be rescued without it.
         listed = client.get_json("/backups?consistency=stale" if names else "/backups")
-        if own := listed.get("installation"):  # nodes up to 0.4 have none
-            repository = repository.open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
+        own = listed["installation"]
+        repository = repository.open_for(Installation(own["id"], own["restoredFrom"], own["isUpgraded"]))
         contents = [(item["kind"], item["name"]) for item in listed["contents"]]
         repository.contents = [item for item in contents if item[0] in SHARED or ("nodes", item[1]) not in contents]
         wanted = [] if names else contents
@@ -61,7 +61,7 @@ def _create(
                 raise CommandError(
                     f"There is no database or table {name!r}.", hint or "Omit --database to back up everything."
                 )
-        mark_deleted(repository, contents, listed.get("deleted", ()), datetime.now(UTC))
+        mark_deleted(repository, contents, listed["deleted"], datetime.now(UTC))
         for kind, name in wanted:
             key_file = listed["keyFile"] if name == listed.get("node") else ""
             try:

@@ -330,7 +330,7 @@ def _write(cube: Cube, query: dict[str, Any], output: str) -> None:
     from app_framework.client import Answer
 
     with progress(f"Waiting for the answer of {cube.name}"):
-        body, note = cube._ask("query", query, MEDIA_TYPES.get(output))
+        body, note = cube.export("query", query, MEDIA_TYPES.get(output))
     if output != "table":
         click.echo(body, nl=output == "json")
         if note:

@@ -124,7 +124,7 @@ def _choose_backups(
         if connection is None:
             return ""
         with cluster_call(), connection.client() as client:
-            return str(client.get_json("/backups?consistency=stale").get("installation", {}).get("id", ""))
+            return str(client.get_json("/backups?consistency=stale")["installation"]["id"])
 
     try:
         chosen = choose_installation(repository, installation, items=items, until=until, find_running=find_running)

@@ -66,7 +66,7 @@ class Access(ABC):
                 return await work
             work.close()
             raise BlockedLoopError
-        if not loop.is_running() and loop is not BACKGROUND._loop:  # the thread of that one may be starting
+        if not loop.is_running() and not BACKGROUND.owns(loop):  # the thread of that one may be starting
             work.close()
             raise ServiceUnavailableError(f"{self.place} has stopped")
         if self.is_blocking:

@@ -157,23 +157,6 @@ def test_a_new_token_causes_no_reload(browser, site, node):
     visitor.expect_order(555_555)
 
 
-def refuse_quiet(socket):
-    """Serve a WebSocket like a node that does not know `quiet`."""
-    server = socket.connect_to_server()
-    socket.on_message(lambda text: server.send(text.replace('"quiet"', '"unknown"')))
-    server.on_message(lambda text: socket.send(text.replace('"unknown"', '"quiet"')))
-
-
-def test_a_node_that_refuses_quiet_is_followed_without_it(browser, site, node):
-    browser.route_web_socket("**/stream", refuse_quiet)
-    visitor = Visitor(browser, site, "alp").embed(sockets=2)
-    visitor.page.evaluate(FOLLOW)
-    visitor.wait_until(lambda: len(visitor.messages) >= 4)
-    add_order(node, "alp", 666_666)
-    visitor.expect_order(666_666)
-    visitor.page.wait_for_function("seen.at(-1) === 666666")
-
-
 FOLLOW = """() => {
     window.seen = [];
     const query = {measures: ["revenue"], where: {product: "New"}};
