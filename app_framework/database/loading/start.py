@@ -21,8 +21,8 @@ from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
 from app_framework.database.model.schema import Reference, Table, TableSchema
 from app_framework.database.model.source import Source
-from app_framework.database.versions.file_format import FORMAT, migrate, read_format, undo_last_migration
 from app_framework.database.versions.savepoint import Savepoint
+from app_framework.database.versions.upgrades import FORMAT, migrate, read_format, undo_last_migration
 from app_framework.database.versions.version import Branch, Ledger
 
 if TYPE_CHECKING:

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.branches import list_branch_rows, list_hidden_ids
-from app_framework.database.versions.file_format import PROVED_KEYS, SAVEPOINT
 from app_framework.database.versions.former_names import move_column_names
 from app_framework.database.versions.history import (
     PREFIX,
@@ -28,6 +27,7 @@ from app_framework.database.versions.history import (
     tables_of,
     tables_with_history,
 )
+from app_framework.database.versions.upgrades import PROVED_KEYS, SAVEPOINT
 from app_framework.database.versions.version import META, Ledger
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from app_framework.database import Database, Delete, Insert, Receipt, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import ModelError, NewerFormatError
 from app_framework.database.model.changes import Condition
-from app_framework.database.versions.file_format import FORMAT, undo_last_migration
+from app_framework.database.versions.upgrades import FORMAT, undo_last_migration
 from app_framework.testing import ContextRunner
 
 RELEASED = Path(__file__).parents[2] / "compatibility" / "0.1.0" / "one.tar.xz"
