@@ -23,10 +23,18 @@ from collections.abc import Collection, Mapping
 from typing import ClassVar
 
 from app_framework.messaging import defaults
-from app_framework.messaging.base_bus import BaseBus, QueuedSubscription
+from app_framework.messaging.base_bus import BaseBus
 from app_framework.messaging.bus import NO_HEADERS, Handler, Message
 from app_framework.messaging.errors import DisconnectedError
-from app_framework.messaging.memory_router import ANY_NODE, NO_FAULTS, Faults, MemoryLink, MemoryRouter, TranscriptEntry
+from app_framework.messaging.memory_router import (
+    ANY_NODE,
+    NO_FAULTS,
+    Faults,
+    MemoryLink,
+    MemoryRouter,
+    MemorySubscription,
+    TranscriptEntry,
+)
 from app_framework.messaging.subject import (
     clean_headers,
 )
@@ -208,7 +216,8 @@ class MemoryBus(BaseBus["MemorySubscription"]):
     ) -> MemorySubscription:
         """Call a handler with every message on a subject, on the event loop that is running now."""
         self._check_subscription(subject, queue)
-        subscription = MemorySubscription(self, subject, handler, queue, pending_max)
+        subscription = MemorySubscription(self._router, self, subject, handler, queue, pending_max)
+        subscription.visible_at_s += self.network.interest_delay_s
         self.subscriptions.add(subscription)
         self._router.add_subscription(subscription)
         return subscription
@@ -271,16 +280,3 @@ class MemoryBus(BaseBus["MemorySubscription"]):
         else:
             state = "disconnected"
         return f"<MemoryBus {self.name!r} {state}, {len(self.subscriptions)} subscriptions>"
-
-
-class MemorySubscription(QueuedSubscription):
-    """A subscription on a `MemoryNetwork`."""
-
-    def __init__(self, bus: MemoryBus, subject: str, handler: Handler, queue: str, pending_max: int) -> None:
-        super().__init__(bus, subject, handler, queue, pending_max)
-        self.words = tuple(subject.split("."))
-        self._router = router_of(bus.network)
-        self.visible_at_s = self._loop.time() + bus.network.interest_delay_s
-
-    async def _leave(self) -> None:
-        self._router.remove_subscription(self)

@@ -12,17 +12,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Literal
+from typing import Any, Literal, Protocol
 
-from app_framework.messaging.base_bus import NO_RESPONDERS, running_loop
-from app_framework.messaging.bus import Message
+from app_framework.messaging.base_bus import NO_RESPONDERS, BaseBus, QueuedSubscription, running_loop
+from app_framework.messaging.bus import Handler, Message
 from app_framework.messaging.subject import (
     literal_prefix,
     words_match,
 )
-
-if TYPE_CHECKING:
-    from app_framework.messaging.memory import MemoryBus, MemorySubscription
 
 ANY_NODE = "*"
 SUBJECTS_MAX = 1_024
@@ -39,7 +36,7 @@ class MemoryRouter:
         """The subscriptions of recent subjects."""
         self.lock = threading.RLock()
         self.interest: dict[str, list[MemorySubscription]] = {}
-        self.buses: dict[str, list[MemoryBus]] = {}
+        self.buses: dict[str, list[RoutedBus]] = {}
         self.faults: dict[tuple[str, str], Faults] = {}
         self.links: dict[tuple[str, str], MemoryLink] = {}
         self.group_of: dict[str, int] = {}
@@ -113,14 +110,14 @@ class MemoryRouter:
             if not there:
                 self.interest.pop(prefix, None)
 
-    def remove_bus(self, bus: MemoryBus) -> None:
+    def remove_bus(self, bus: RoutedBus) -> None:
         """Forget a connection that was closed."""
         with self.lock:
             buses = self.buses.get(bus.name, [])
             if bus in buses:
                 buses.remove(bus)
 
-    def route(self, sender: MemoryBus, message: Message, inbox: str = "") -> None:
+    def route(self, sender: RoutedBus, message: Message, inbox: str = "") -> None:
         """Deliver a message to the subscribers of its subject. If there are none, respond to the sender.
 
         With an `inbox`, the subscribers of that get it, as they get the messages of a stream.
@@ -138,7 +135,7 @@ class MemoryRouter:
                 for receiver in self._receivers(sender, response.subject, now_s):
                     receiver.offer(response)
 
-    def _receivers(self, sender: MemoryBus, subject: str, now_s: float) -> list[MemorySubscription]:
+    def _receivers(self, sender: RoutedBus, subject: str, now_s: float) -> list[MemorySubscription]:
         plain: list[MemorySubscription] = []
         groups: dict[str, list[MemorySubscription]] = {}
         if (matching := self._matching.get(subject)) is None:
@@ -161,14 +158,14 @@ class MemoryRouter:
         for length in range(len(words) + 1):
             yield from self.interest.get(".".join(words[:length]), ())
 
-    def _knows(self, sender: MemoryBus, receiver: MemorySubscription, now_s: float) -> bool:
+    def _knows(self, sender: RoutedBus, receiver: MemorySubscription, now_s: float) -> bool:
         if sender.name == receiver.bus.name:
             return receiver.bus.connected
         if not receiver.bus.connected or now_s < receiver.visible_at_s:
             return False
         return not self.is_split or self.is_silent or self.are_together(sender.name, receiver.bus.name)
 
-    def _send(self, sender: MemoryBus, receiver: MemorySubscription, message: Message, now_s: float) -> None:
+    def _send(self, sender: RoutedBus, receiver: MemorySubscription, message: Message, now_s: float) -> None:
         a = sender.name
         b = receiver.bus.name
         deliver = partial(self._deliver, a, receiver, message)
@@ -338,3 +335,40 @@ class MemoryLink:
             while self._due and self._due[0][0] <= loop.time():
                 self._due.popleft()[1]()
             self._timer = loop.call_at(self._due[0][0], self._arrive) if self._due else None
+
+
+class MemorySubscription(QueuedSubscription):
+    """A subscription on a `MemoryNetwork`."""
+
+    def __init__(
+        self, router: MemoryRouter, bus: BaseBus[Any], subject: str, handler: Handler, queue: str, pending_max: int
+    ) -> None:
+        super().__init__(bus, subject, handler, queue, pending_max)
+        self.words = tuple(subject.split("."))
+        self._router = router
+        self.visible_at_s = self._loop.time()
+        """The time from which other nodes know of it."""
+
+    async def _leave(self) -> None:
+        self._router.remove_subscription(self)
+
+
+class RoutedBus(Protocol):
+    """A connection of a node, as the router uses it."""
+
+    @property
+    def name(self) -> str:
+        """The name of the node."""
+
+    @property
+    def connected(self) -> bool:
+        """True while messages can be sent."""
+
+    def disconnect(self) -> None:
+        """Disconnect, as if the server had failed."""
+
+    def reconnect(self) -> None:
+        """Connect again."""
+
+    def cut_off(self) -> None:
+        """End the connection without running any code of the node."""

@@ -40,6 +40,7 @@ from app_framework.messaging.rpc import (
     remaining_s,
 )
 from app_framework.messaging.service import Call, ServeHandler, Service
+from app_framework.messaging.stream import request_stream
 from app_framework.messaging.subscriber import Subscriber
 from app_framework.security.tls import TlsFiles
 
@@ -190,7 +191,8 @@ class Messenger:
         def download(ticket: bytes, left_s: float) -> AsyncGenerator[bytes, None]:
             return self.claim(ticket, timeout_s=left_s, idle_s=idle_s)
 
-        return self.rpc.stream(
+        return request_stream(
+            self.rpc,
             subject,
             data,
             timeout_s=timeout_s,

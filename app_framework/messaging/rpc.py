@@ -7,8 +7,8 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import aclosing, suppress
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Protocol
@@ -21,26 +21,21 @@ from app_framework.messaging.errors import (
     DisconnectedError,
     MessengerError,
     NoRespondersError,
-    StreamBrokenError,
 )
-from app_framework.messaging.stream import (
-    CANCEL_FRAME,
+from app_framework.messaging.wire import (
     CANCEL_HEADER,
     CANCEL_PREFIX,
     TIMEOUT_HEADER,
-    WINDOW_HEADER,
-    StreamReader,
     is_error,
     is_no_responders,
     read_error,
+    write_timeout,
 )
 
 logger = logging.getLogger(__name__)
 
 OutgoingHeaders = Callable[[], Mapping[str, str]]
 HeaderListener = Callable[[Mapping[str, str]], None]
-Download = Callable[[bytes, float], AsyncGenerator[bytes, None]]
-"""A function that downloads the payload for a ticket within a number of seconds."""
 
 STOPPING = "the node stopped before it was handled (messaging.drain-timeout)"
 LOSS_LOG_INTERVAL_S = 10.0
@@ -187,47 +182,6 @@ class Rpc:
             raise NoRespondersError(subject)
         return message
 
-    async def stream(
-        self,
-        subject: str,
-        data: bytes,
-        *,
-        timeout_s: float,
-        window_bytes: int,
-        idle_s: float,
-        headers: Mapping[str, str],
-        download: Download,
-    ) -> AsyncGenerator[bytes, None]:
-        """Send a request, and yield its streamed response. Closing the generator stops the producer."""
-        timeout_s = self._time_left(subject, timeout_s)
-        if self.streams_open >= self.limits.streams_open_max:
-            raise TooManyRequestsError(self.bus.name, "streams_open_max", self.limits.streams_open_max)
-        await self.open_inbox()
-        reader = StreamReader(self, subject, timeout_s, window_bytes, idle_s)
-        token, reply = self.new_token(reader)
-        sent = self.outgoing(headers)
-        sent[TIMEOUT_HEADER] = _write_timeout(timeout_s)
-        sent[WINDOW_HEADER] = str(window_bytes)
-        self.streams_open += 1
-        try:
-            await self.send(subject, data, reply=reply, headers=sent)
-            async for chunk in reader.chunks():
-                yield chunk
-            if reader.ticket is not None:
-                left_s = reader.deadline_s - asyncio.get_running_loop().time()
-                async with aclosing(download(reader.ticket, left_s)) as direct:
-                    async for chunk in direct:
-                        yield chunk
-        except StreamBrokenError as error:
-            if asyncio.get_running_loop().time() < reader.deadline_s:
-                raise
-            raise DeadlineExceededError(subject, timeout_s) from error  # the producer hangs up at the deadline
-        finally:
-            del self.open[token]
-            self.streams_open -= 1
-            if not reader.ended:
-                await self._cancel_stream(subject, reply, reader.control)
-
     def new_token(self, receiver: Receiver) -> tuple[str, str]:
         """Add a receiver to the inbox. Return its token and its subject."""
         token = str(next(self._tokens))
@@ -305,7 +259,7 @@ class Rpc:
         self, subject: str, data: bytes, timeout_s: float, headers: Mapping[str, str], *, ours: bool
     ) -> Message:
         """Send one message and return its response. This most frequent operation avoids a task of its own."""
-        timeout_s = self._time_left(subject, timeout_s)
+        timeout_s = self.limit_timeout(subject, timeout_s)
         if len(self.open) >= self.limits.requests_open_max:
             raise TooManyRequestsError(self.bus.name, "requests_open_max", self.limits.requests_open_max)
         if not self._inbox:
@@ -317,18 +271,18 @@ class Rpc:
         try:
             if ours:
                 headers = self.outgoing(headers)
-                headers[TIMEOUT_HEADER] = _write_timeout(timeout_s)
+                headers[TIMEOUT_HEADER] = write_timeout(timeout_s)
             await self.send(subject, data, reply=reply, headers=headers)
             return await pending.future
         except asyncio.CancelledError:
             if ours:
-                await self._cancel(subject, reply)
+                await self.cancel(subject, reply)
             raise
         finally:
             timer.cancel()
             del self.open[token]
 
-    def _time_left(self, subject: str, timeout_s: float) -> float:
+    def limit_timeout(self, subject: str, timeout_s: float) -> float:
         """Return the time limit of a request. If it cannot succeed any more, raise an error instead of sending it."""
         timeout_s = remaining_s(timeout_s)
         if timeout_s <= 0:
@@ -337,14 +291,7 @@ class Rpc:
             raise DisconnectedError(self.bus.name)
         return timeout_s
 
-    async def _cancel_stream(self, subject: str, reply: str, control: str) -> None:
-        if control:
-            with suppress(MessengerError):
-                await self.send(control, CANCEL_FRAME)
-        else:
-            await self._cancel(subject, reply)
-
-    async def _cancel(self, subject: str, reply: str) -> None:
+    async def cancel(self, subject: str, reply: str) -> None:
         """Send a cancellation to all services of the subject, because any one of a queue group may have the request."""
         with suppress(MessengerError):
             await self.send(CANCEL_PREFIX + subject, headers={CANCEL_HEADER: reply})
@@ -396,8 +343,3 @@ def enter_deadline(deadline_s: float) -> Deadline:
     """Set the deadline for all calls that the current task makes from now on, as a time of its event loop."""
     _deadline.set(deadline := Deadline(deadline_s))
     return deadline
-
-
-def _write_timeout(timeout_s: float) -> str:
-    """Return a time limit in milliseconds, rounded up so that a handler never gives up before its caller."""
-    return str(math.ceil(timeout_s * 1000))

@@ -17,13 +17,13 @@ from app_framework.errors import FrameworkError, UserError
 from app_framework.messaging.bus import Message, Subscription
 from app_framework.messaging.errors import MessengerError, PayloadTooLargeError
 from app_framework.messaging.rpc import STOPPING, Rpc, enter_deadline
-from app_framework.messaging.stream import (
+from app_framework.messaging.stream import Producer
+from app_framework.messaging.wire import (
     CANCEL_HEADER,
     CANCEL_PREFIX,
     FRAME_HEADER,
     TIMEOUT_HEADER,
     WINDOW_HEADER,
-    Producer,
     describe_error,
     facts_of,
 )

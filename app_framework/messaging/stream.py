@@ -2,41 +2,84 @@
 
 Each frame has a reply subject of the producer. To it the reader sends the total number of bytes read, so that a lost
 message does no harm, and its cancellation. If the reader has disappeared, the server responds to the producer instead.
-
-==============  =====================================================================================
-``Af-Timeout``  milliseconds that the caller still waits; clocks of two nodes are never compared
-``Af-Window``   bytes that a streamed response may be ahead of its reader; without it, a single response is expected
-``Af-Frame``    of a streamed response: its number, ``end N``, ``beat N``, or ``ticket`` for a direct stream
-``Af-Error``    code of an error; the payload is JSON with the message and the facts
-``Af-Cancel``   reply subject of a cancelled request
-==============  =====================================================================================
-
-An error also has the headers of NATS's service API, which are the only ones that other programs send and read.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 from collections import deque
-from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-from app_framework._internal.error_codes import CODES
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import (
     DeadlineExceededError,
     DisconnectedError,
     MessengerError,
     NoRespondersError,
-    RemoteError,
     StreamBrokenError,
 )
+from app_framework.messaging.rpc import Rpc, TooManyRequestsError
+from app_framework.messaging.wire import (
+    CANCEL_FRAME,
+    FRAME_HEADER,
+    TIMEOUT_HEADER,
+    WINDOW_HEADER,
+    is_error,
+    is_no_responders,
+    read_error,
+    write_timeout,
+)
 
-if TYPE_CHECKING:
-    from app_framework.messaging.rpc import Rpc
+Download = Callable[[bytes, float], AsyncGenerator[bytes, None]]
+"""A function that downloads the payload for a ticket within a number of seconds."""
+
+
+async def request_stream(
+    rpc: Rpc,
+    subject: str,
+    data: bytes,
+    *,
+    timeout_s: float,
+    window_bytes: int,
+    idle_s: float,
+    headers: Mapping[str, str],
+    download: Download,
+) -> AsyncGenerator[bytes, None]:
+    """Send a request, and yield its streamed response. Closing the generator stops the producer."""
+    timeout_s = rpc.limit_timeout(subject, timeout_s)
+    if rpc.streams_open >= rpc.limits.streams_open_max:
+        raise TooManyRequestsError(rpc.bus.name, "streams_open_max", rpc.limits.streams_open_max)
+    await rpc.open_inbox()
+    reader = StreamReader(rpc, subject, timeout_s, window_bytes, idle_s)
+    token, reply = rpc.new_token(reader)
+    sent = rpc.outgoing(headers)
+    sent[TIMEOUT_HEADER] = write_timeout(timeout_s)
+    sent[WINDOW_HEADER] = str(window_bytes)
+    rpc.streams_open += 1
+    try:
+        await rpc.send(subject, data, reply=reply, headers=sent)
+        async for chunk in reader.chunks():
+            yield chunk
+        if reader.ticket is not None:
+            left_s = reader.deadline_s - asyncio.get_running_loop().time()
+            async with aclosing(download(reader.ticket, left_s)) as direct:
+                async for chunk in direct:
+                    yield chunk
+    except StreamBrokenError as error:
+        if asyncio.get_running_loop().time() < reader.deadline_s:
+            raise
+        raise DeadlineExceededError(subject, timeout_s) from error  # the producer hangs up at the deadline
+    finally:
+        del rpc.open[token]
+        rpc.streams_open -= 1
+        if not reader.ended:
+            if reader.control:
+                with suppress(MessengerError):
+                    await rpc.send(reader.control, CANCEL_FRAME)
+            else:
+                await rpc.cancel(subject, reply)
 
 
 class StreamReader:
@@ -226,67 +269,7 @@ def _parts(data: bytes, size_max: int) -> list[bytes]:
     return [bytes(view[at : at + size_max]) for at in range(0, len(data), size_max)]
 
 
-TIMEOUT_HEADER = "Af-Timeout"
-WINDOW_HEADER = "Af-Window"
-FRAME_HEADER = "Af-Frame"
-ERROR_HEADER = "Af-Error"
-SERVICE_ERROR_HEADER = "Nats-Service-Error"
-SERVICE_CODE_HEADER = "Nats-Service-Error-Code"
-DESCRIPTION_CHARS_MAX = 200
-CANCEL_HEADER = "Af-Cancel"
-CANCEL_PREFIX = "_AF.cancel."
-CANCEL_FRAME = b"cancel"
 FIRST_FRAME_S = 60.0
 """The longest wait for the first frame. The request may wait in the queue of the service, or be lost."""
 FRAME_OVERHEAD_BYTES = 256
 """The number of bytes added to the size of each frame, so that the window also limits many tiny frames."""
-FACTS = ("node", "leader", "epoch", "members", "retryable", "_refusal")
-"""The attributes of errors that are sent to callers on other nodes. `_refusal` tells errors with one code apart."""
-FACT_CHARS_MAX = 1_000
-
-
-def is_no_responders(message: Message) -> bool:
-    """Return whether a message is the server's response that a subject has no subscriber."""
-    return not message.data and message.headers.get("Status") == "503"
-
-
-def is_error(message: Message) -> bool:
-    """Return whether a response is the error of a node, or of another NATS service."""
-    headers = message.headers
-    return ERROR_HEADER in headers or SERVICE_ERROR_HEADER in headers or SERVICE_CODE_HEADER in headers
-
-
-def describe_error(code: str, detail: str) -> dict[str, str]:
-    """Return the headers of an error. They are in ASCII, which all clients read; the payload has the exact text."""
-    status = code if code.isdecimal() else str(CODES.get(code, (400, ""))[0])
-    description = " ".join(detail[:DESCRIPTION_CHARS_MAX].split()).encode("ascii", "backslashreplace").decode()
-    return {ERROR_HEADER: code, SERVICE_CODE_HEADER: status, SERVICE_ERROR_HEADER: description or code}
-
-
-def read_error(subject: str, message: Message) -> RemoteError:
-    """Return the error that the other node sent."""
-    if ERROR_HEADER not in message.headers:
-        detail = message.headers.get(SERVICE_ERROR_HEADER) or "the service gave no reason"
-        return RemoteError(subject, message.headers.get(SERVICE_CODE_HEADER) or "INTERNAL", str(detail))
-    code = message.headers[ERROR_HEADER]
-    try:
-        body = json.loads(message.data)
-        facts = {str(name): str(value) for name, value in body["facts"].items()}
-        return RemoteError(subject, code, str(body["detail"]), facts)
-    except (ValueError, KeyError, TypeError, AttributeError):
-        return RemoteError(subject, code, "the other node gave no reason")
-
-
-def facts_of(error: Exception) -> dict[str, str]:
-    """Return the additional attributes of an error as text.
-
-    >>> facts_of(RemoteError("svc.x", "NOT_LEADER", "ask the leader", {"leader": "http://n2"}))
-    {'leader': 'http://n2'}
-    """
-    facts = dict(error.facts) if isinstance(error, RemoteError) else {}
-    for name in FACTS:
-        value = getattr(error, name, None)
-        if value is not None:
-            text = value if isinstance(value, str) else json.dumps(value, default=str)
-            facts.setdefault(name, text[:FACT_CHARS_MAX])
-    return facts

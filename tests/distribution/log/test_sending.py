@@ -33,7 +33,7 @@ from app_framework.distribution.protocol.json_documents import read_json, write_
 from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.errors import ServiceUnavailableError
 from app_framework.messaging.errors import NoRespondersError, RemoteError
-from app_framework.messaging.stream import facts_of
+from app_framework.messaging.wire import facts_of
 from app_framework.olap.errors import QueryError, QueryProblem
 from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.log.small_log import PLACEMENT, PLANS, MemoryStore, run_small_node
