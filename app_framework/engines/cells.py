@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.engine.stand_ins import StandIns
+from app_framework.engines.statements import number_columns
 from app_framework.olap.model.dimension import Level, table_of
 
 if TYPE_CHECKING:
@@ -66,11 +67,6 @@ class EngineCells:
         """Return a query for the engine as one that the node can run over its stand-ins, which have all types."""
         tables = [f"{table_of(level.full_name)} AS ({table.without_rows})" for level, table in self.measured.items()]
         return f"WITH {', '.join(tables)}\n{sql}" if tables else sql
-
-
-def number_columns(rows: pa.Table) -> pa.Table:
-    """Return a table whose columns have numbers. Engines name columns without a name in different ways."""
-    return rows.rename_columns([f"c{i}" for i in range(rows.num_columns)])
 
 
 def write_conversion(cursor: Cursor, sql: str, values: Sequence[object], table: str) -> str:
