@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework.verify.aggregations import AGGREGATIONS, NotVerifiedError
 from app_framework.verify.cell import Cell
-from app_framework.verify.statement import NaiveStatement, QueryDocument
+from app_framework.verify.statement import NaiveStatement
+from app_framework.verify.steps import QueryDocument
 
 if TYPE_CHECKING:
     from app_framework._internal.tabular.rows import Row

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.system.terminal import join_command
-from app_framework.verify.statement import names_in
+from app_framework.verify.steps import names_in
 
 if TYPE_CHECKING:
     from app_framework.verify.comparison import Difference
-    from app_framework.verify.statement import QueryDocument
+    from app_framework.verify.steps import QueryDocument
 
 NAMES_SHOWN = 8
 """The most names that a line lists."""

@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
 from app_framework.verify.comparison import ARRANGEMENT
-from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
+from app_framework.verify.statement import NaiveStatement
+from app_framework.verify.steps import QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.verify.raw_rows import RawRows

@@ -30,7 +30,8 @@ from app_framework.verify.random_queries import QueryGenerator, Topics
 from app_framework.verify.raw_rows import RawRows
 from app_framework.verify.report import Report
 from app_framework.verify.shrinking import smaller
-from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
+from app_framework.verify.statement import NaiveStatement
+from app_framework.verify.steps import QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.distribution import QueryCube

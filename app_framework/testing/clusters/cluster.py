@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
+from app_framework.testing.clusters.node import ApplicationNode, NodeHost
 from app_framework.testing.clusters.status import NodeStatus, unsettled
 
 if TYPE_CHECKING:
-    from app_framework.boot import ApplicationContext
     from app_framework.cluster.store.interface import Change
-    from app_framework.testing.clusters.node import ApplicationNode
     from app_framework.testing.clusters.node_rows import NodeRows
     from app_framework.testing.nodes.distribution_oracle import CubeRows
-    from app_framework.testing.nodes.simulated_node import NodeProcess
 
 T = TypeVar("T")
 REQUEST_TIMEOUT_S = 60.0
@@ -33,16 +31,14 @@ class DiskSnapshot:
     decisions: Mapping[str, Sequence[Change]] = field(default_factory=dict, repr=False)
 
 
-class ApplicationCluster(ABC):
+class ApplicationCluster(NodeHost):
     """The nodes that run one application.
 
     Attributes:
         nodes: the nodes by name.
-        processes: their processes.
     """
 
     nodes: Mapping[str, ApplicationNode]
-    processes: Mapping[str, NodeProcess]
 
     def leader(self) -> ApplicationNode | None:
         """Return the node that leads. After a split, the former leader may not know yet that there is a new one."""
@@ -111,14 +107,6 @@ class ApplicationCluster(ABC):
     @abstractmethod
     def is_connected(self) -> bool:
         """Return whether all nodes can reach each other."""
-
-    @abstractmethod
-    def context_of(self, name: str) -> ApplicationContext:
-        """Return the application of a node."""
-
-    @abstractmethod
-    def run_on(self, name: str, work: Any) -> Any:
-        """Do the work of `ApplicationNode.run`."""
 
     @abstractmethod
     def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:

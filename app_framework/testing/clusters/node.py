@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack, overload
@@ -14,8 +15,8 @@ if TYPE_CHECKING:
 
     from app_framework.boot import ApplicationContext
     from app_framework.client.query_document import Names
-    from app_framework.testing.clusters.cluster import ApplicationCluster
     from app_framework.testing.cubes.results import CubeResult, More
+    from app_framework.testing.nodes.simulated_node import NodeProcess
 
 T = TypeVar("T")
 
@@ -29,7 +30,7 @@ class ApplicationNode:
         client: an HTTP client for it. It raises `httpx.TransportError` if the node is down or dies during a request.
     """
 
-    def __init__(self, cluster: ApplicationCluster, name: str, url: str, client: httpx.Client) -> None:
+    def __init__(self, cluster: NodeHost, name: str, url: str, client: httpx.Client) -> None:
         self.name = name
         self.url = url
         self.client = client
@@ -112,6 +113,24 @@ class ApplicationNode:
 
     def __repr__(self) -> str:
         return f"<ApplicationNode {self.name!r} {'up' if self.alive else 'down'}>"
+
+
+class NodeHost(ABC):
+    """What runs the nodes of a test.
+
+    Attributes:
+        processes: the process of each node.
+    """
+
+    processes: Mapping[str, NodeProcess]
+
+    @abstractmethod
+    def context_of(self, name: str) -> ApplicationContext:
+        """Return the application of a node."""
+
+    @abstractmethod
+    def run_on(self, name: str, work: Any) -> Any:
+        """Do the work of `ApplicationNode.run`."""
 
 
 @dataclass(eq=False)

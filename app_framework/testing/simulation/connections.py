@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 from app_framework.testing.virtual_time import OWNER
 
 if TYPE_CHECKING:
-    from app_framework.testing.simulation.machine import SimulatedMachine
+    from app_framework.testing.simulation.host import ProcessHost
 
 LOCK_POLL_S = 0.02
 """The time after which a thread that waits for PostgreSQL asks whether a lock is the reason."""
@@ -25,7 +25,7 @@ LOCK_POLL_S = 0.02
 class RealConnections:
     """Knows the process of each Python socket, psycopg connection, and connection in a pool of SQLAlchemy."""
 
-    def __init__(self, machine: SimulatedMachine) -> None:
+    def __init__(self, machine: ProcessHost) -> None:
         self._machine = machine
         self._owners: WeakKeyDictionary[Any, str] = WeakKeyDictionary()
         self._pool_entries: WeakKeyDictionary[Any, str] = WeakKeyDictionary()

@@ -31,9 +31,10 @@ from app_framework.testing.simulation.application_code import ApplicationCode
 from app_framework.testing.simulation.chance import replace_chance
 from app_framework.testing.simulation.connections import RealConnections
 from app_framework.testing.simulation.event_loop import ProcessLoop
+from app_framework.testing.simulation.host import ProcessHost
 from app_framework.testing.simulation.sqlite import SimulatedSqlite
 from app_framework.testing.simulation.thread_pools import ThreadPools
-from app_framework.testing.simulation.threads import WAIT_MIN_S, Signal, SimulatedThreads
+from app_framework.testing.simulation.threads import Signal
 from app_framework.testing.virtual_time import EPOCH, OWNER
 
 T = TypeVar("T")
@@ -45,7 +46,7 @@ GARBAGE_OBJECTS = 50_000
 _EPOCH_NS = int(EPOCH.timestamp()) * 10**9
 
 
-class SimulatedMachine:
+class SimulatedMachine(ProcessHost):
     """Simulates time, chance and threads from its creation until `exits` is closed, and notes what it cannot simulate.
 
     Args:
@@ -56,13 +57,9 @@ class SimulatedMachine:
         on_outside: called once with the name of each real thread, socket or program.
 
     Attributes:
-        threads: the simulated threads.
         skipped_s: the time by which the date was set forward.
         shifts_s: the time by which the wall clock of each node is ahead.
-        outside: the names of the real threads, sockets and programs.
-        replaced: the replacement of each function of a module.
         connections: the real connections of the processes.
-        idle_starters: the modules whose threads get no work from processes.
     """
 
     _current: ClassVar[SimulatedMachine | None] = None
@@ -72,18 +69,11 @@ class SimulatedMachine:
     ) -> None:
         if SimulatedMachine._current is not None:
             raise FrameworkError("another simulated cluster is running in this process; close its helper first")
-        self.loop = loop
-        self.threads = SimulatedThreads(loop)
+        super().__init__(exits, loop, on_outside)
         self.skipped_s = 0.0
         self.shifts_s: dict[str, float] = {}
-        self.outside: list[str] = []
-        self.replaced: dict[object, object] = {}
         self.connections = RealConnections(self)
-        self.idle_starters: set[str] = set()
-        self._killed: set[str] = set()
-        self._exits = exits
         self._code = code
-        self._on_outside = on_outside
         self._pools = ThreadPools(loop, self.threads)
         self.replace(SimulatedMachine, "_current", self)
         self.replace(loop, "on_outside", self._note_in_loop)
@@ -106,16 +96,6 @@ class SimulatedMachine:
         self.loop.freeze(owner)
         self._sqlite.disconnect(owner)
         self.connections.disconnect(owner)
-
-    def halt_if_killed(self) -> bool:
-        """Return whether the calling process was killed. A thread that has killed it stops here until the test ends."""
-        if (is_killed := OWNER.get() in self._killed) and self.threads.has_turn:
-            self.threads.wait(Signal(), WAIT_MIN_S)
-        return is_killed
-
-    def is_simulated(self) -> bool:
-        """Return whether the caller is the test, the event loop or a simulated thread."""
-        return threading.get_ident() in self.loop.threads
 
     def wait(self, work: Coroutine[Any, Any, T] | asyncio.Future[T]) -> T:
         """Let the simulation run until some work is done, for the test or for a simulated thread."""
@@ -151,19 +131,6 @@ class SimulatedMachine:
             yield
         finally:
             self.loop.awaited_since_s.remove(since_s)
-
-    def note_outside(self, name: str) -> None:
-        """Record something that is not simulated."""
-        self.loop.expect_outside(0)
-        if name not in self.outside:
-            self.outside.append(name)
-            self._on_outside(name)
-
-    def replace(self, holder: object, name: str, new: object) -> None:
-        """Replace an attribute until the end of the test."""
-        if isinstance(holder, type(time)):
-            self.replaced[getattr(holder, name)] = new
-        self._exits.enter_context(mock.patch.object(holder, name, new))
 
     def _for_processes(self, real: Callable[..., T], simulated: Callable[..., T]) -> Callable[..., T]:
         """Return a function that is simulated for processes and simulated threads, and real for the test itself."""

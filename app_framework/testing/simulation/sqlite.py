@@ -24,7 +24,7 @@ from app_framework._internal.files.cuttable_sqlite import CuttableConnection, Cu
 from app_framework.testing.virtual_time import OWNER
 
 if TYPE_CHECKING:
-    from app_framework.testing.simulation.machine import SimulatedMachine
+    from app_framework.testing.simulation.host import ProcessHost
 
 T = TypeVar("T")
 
@@ -35,7 +35,7 @@ BACKOFF_S = (0.001, 0.1)
 class SimulatedSqlite:
     """Replaces `sqlite3.connect` and the threads of aiosqlite. The framework's own files belong to one node each."""
 
-    def __init__(self, machine: SimulatedMachine) -> None:
+    def __init__(self, machine: ProcessHost) -> None:
         self._machine = machine
         self._connections: WeakSet[_Connection] = WeakSet()
         self._really_connect: Callable[..., Any] = sqlite3.connect
@@ -69,7 +69,7 @@ class SimulatedSqlite:
 class _Connection(CuttableConnection):
     """A connection that does the work of SQLite's busy handler itself."""
 
-    machine: SimulatedMachine
+    machine: ProcessHost
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -139,7 +139,7 @@ class _Cursor(CuttableCursor):
 class _Jobs(SimpleQueue[Any]):
     """The queue of an aiosqlite connection. A simulated thread does the jobs of processes, its real one the rest."""
 
-    def __init__(self, machine: SimulatedMachine, stop: object) -> None:
+    def __init__(self, machine: ProcessHost, stop: object) -> None:
         self._machine = machine
         self._stop = stop  # the result of the last job
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="aiosqlite")

@@ -15,7 +15,8 @@ from app_framework.verify.aggregations import AGGREGATIONS
 from app_framework.verify.comparison import Difference, same
 from app_framework.verify.conditions import BOUNDS, in_json
 from app_framework.verify.periods import NaivePeriod, Window
-from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
+from app_framework.verify.statement import NaiveStatement
+from app_framework.verify.steps import QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework._internal.tabular.rows import Row

@@ -22,7 +22,8 @@ from app_framework.security.cube_rules import ReadablePart
 from app_framework.verify.comparison import Difference, same
 from app_framework.verify.random_queries import CALCULATION, INNER, Topics
 from app_framework.verify.raw_rows import RawRows, list_levels
-from app_framework.verify.statement import NaiveStatement, QueryDocument, names_in
+from app_framework.verify.statement import NaiveStatement
+from app_framework.verify.steps import QueryDocument, names_in
 
 if TYPE_CHECKING:
     from app_framework.olap.interfaces import Queryable
