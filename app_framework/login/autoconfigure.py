@@ -22,7 +22,7 @@ from app_framework.boot import (
 )
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.security import Authenticator, DataUse, Principal
-from app_framework.security.access_rules import ANYONE, AccessRule
+from app_framework.security.access_rule import ANYONE, AccessRule
 from app_framework.security.autoconfigure import configured_credentials
 from app_framework.security.credentials import Credentials
 from app_framework.security.cube_rules import EVERYBODY

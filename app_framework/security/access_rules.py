@@ -14,115 +14,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
-from enum import Enum
 from functools import cached_property
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any
 
+from app_framework.security.access_rule import (
+    ANYONE,
+    READS,
+    WEBSOCKET,
+    AccessRule,
+    Needs,
+)
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
 
-
-class Anonymous(Enum):
-    """Marker for endpoints that need no authentication."""
-
-    ANYONE = "anyone"
-
-
-ANYONE: Final = Anonymous.ANYONE
-Needs: TypeAlias = Role | Literal[Anonymous.ANYONE]
-
-READS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 ONLY_READ_BY_POST = ("query",)
 """The paths below a database at which a POST request only reads. Readers may send it, and nodes may send it twice."""
-WEBSOCKET = "WEBSOCKET"
-"""The value used as the method of a WebSocket."""
-
-_STEPS = {"*": "/[^/]+", "**": "(/.*)?"}
-_PATTERN = re.compile(r"(/|(/[^/*]+|/\*)*(/\*\*)?)\Z")
-
-PATH_FORM = "write /steps/like/this, with * for any one step and /** at the end for any number of them"
-
-
-@dataclass(frozen=True, slots=True)
-class AccessRule:
-    """The role that requests to some paths need.
-
-    Args:
-        path: the path. ``*`` stands for one step, ``**`` at the end for any number of steps, also none.
-        needs: the role, or `ANYONE`.
-        methods: the methods to which the rule applies; empty for all.
-        groups: the groups of which the sender needs one; empty if the role is enough.
-        has_role: whether the rule names a role. Otherwise it only adds the groups to what other rules require.
-        owner: whose routes the rule is for; None if it does not say so.
-
-    Raises:
-        ValueError: when the path is invalid.
-    """
-
-    path: str
-    needs: Needs
-    methods: frozenset[str] = frozenset()
-    groups: frozenset[str] = frozenset()
-    has_role: bool = True
-    owner: Literal["application", "node"] | None = None
-    position: int | None = field(default=None, kw_only=True, compare=False)  # in `security.access-rules`
-    is_of_starter: bool = field(default=False, kw_only=True)  # written for many applications, as a starter's default
-    only_restricts: bool = field(default=False, kw_only=True)  # derived from another rule, for the paths below it
-    _matches: re.Pattern[str] | None = field(default=None, init=False, repr=False, compare=False)
-    _prefix: str = field(default="", init=False, repr=False, compare=False)  # the path before its first wildcard
-
-    def __post_init__(self) -> None:
-        if not is_path(self.path):
-            raise ValueError(f"{self.path!r} is not a path: {PATH_FORM}")
-        object.__setattr__(self, "_prefix", self.path.partition("*")[0].rstrip("/"))
-
-    def _compile(self) -> re.Pattern[str]:
-        """Compile the path on first use. A node without logins uses few of its rules."""
-        steps = [_STEPS.get(step) or f"/{re.escape(step)}" for step in self.path.split("/") if step]
-        pattern = re.compile("".join([*steps, r"/?\Z"]), re.DOTALL)
-        object.__setattr__(self, "_matches", pattern)
-        return pattern
-
-    @property
-    def first_step(self) -> str | None:
-        """The first step of the path, or None if it is a wildcard."""
-        first = self.path[1:].partition("/")[0]
-        return None if first in _STEPS else first
-
-    def leads(self, method: str, path: str) -> bool:
-        """Return whether the rule applies to a request. A HEAD request counts as GET."""
-        has_method = not self.methods or method in self.methods or (method == "HEAD" and "GET" in self.methods)
-        return has_method and (self._matches or self._compile()).match(path) is not None
-
-    def is_within(self, *steps: str) -> bool:
-        """Return whether the rule applies to anything at or below a path.
-
-        >>> rule = AccessRule("/databases/Spade/docs/secrets/**", Role.ADMIN)
-        >>> rule.is_within("databases", "Spade", "docs"), rule.is_within("databases", "Other", "docs")
-        (True, False)
-        """
-        own = [step for step in self.path.split("/") if step]
-        for number, step in enumerate(steps):
-            if number >= len(own) or own[number] not in (step, "*", "**"):
-                return False
-            if own[number] == "**":
-                return True
-        return True
-
-    def names(self, step: str) -> bool:
-        """Return whether the path contains a step literally, not as a ``*``."""
-        return step in self.path.split("/")
-
-
-def is_path(text: str) -> bool:
-    """Return whether a text is a valid path of an access rule.
-
-    >>> is_path("/orders/*/lines/**"), is_path("orders"), is_path("/o*")
-    (True, False, False)
-    """
-    return bool(text) and _PATTERN.match(text) is not None
 
 
 LOGIN = (
@@ -308,7 +215,7 @@ class AccessRules:
             needs = Role.READER
         else:
             needs = Role.WRITER
-        return _stricter(needs, self.restriction(method, path)) if self.own or self.restricted else needs
+        return choose_stricter(needs, self.restriction(method, path)) if self.own or self.restricted else needs
 
     def first_rule(self, method: str, path: str) -> AccessRule | None:
         """Return the first of all rules that matches a request."""
@@ -338,7 +245,7 @@ class AccessRules:
                 return Role.ADMIN
         needs: Needs = ANYONE
         for rule in filter(None, self._list_deciding(self.own, method, path)):
-            needs = _stricter(needs, rule.needs)
+            needs = choose_stricter(needs, rule.needs)
         return needs
 
     def _list_deciding(self, rules: Sequence[AccessRule], method: str, path: str) -> Iterator[AccessRule | None]:
@@ -405,7 +312,7 @@ class AccessRules:
 
 def _find_first(rules: Iterable[AccessRule], method: str, path: str) -> AccessRule | None:
     for rule in rules:
-        if path.startswith(rule._prefix) and rule.leads(method, path):
+        if path.startswith(rule.prefix) and rule.leads(method, path):
             return rule
     return None
 
@@ -422,13 +329,13 @@ def _list_for_content(
                 return  # later rules apply to none of them
 
 
-def _stricter(one: Needs, other: Needs) -> Needs:
+def choose_stricter(one: Needs, other: Needs) -> Needs:
     """Return the stricter of two requirements."""
     if one is ANYONE or other is ANYONE:
         return other if one is ANYONE else one
     return max(one, other, key=list(Role).index)
 
 
-def _is_lower(one: Needs, other: Needs) -> bool:
+def is_lower(one: Needs, other: Needs) -> bool:
     """Return whether a requirement is less strict than another one."""
-    return one is not other and _stricter(one, other) is other
+    return one is not other and choose_stricter(one, other) is other

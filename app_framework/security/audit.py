@@ -12,7 +12,8 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from app_framework.security.access_rules import READS, AccessRules
+from app_framework.security.access_rule import READS
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.errors import describe_groups
 from app_framework.security.principal import Role
 

@@ -17,7 +17,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from app_framework.security.access_rules import ANYONE, AccessRule, AccessRules, Needs
+from app_framework.security.access_rule import ANYONE, AccessRule, Needs
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.authorization import require
 from app_framework.security.errors import RestrictedChangeError, ViewerRouteError
 from app_framework.security.principal import Principal

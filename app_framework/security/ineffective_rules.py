@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from app_framework.security.access_rules import WEBSOCKET, AccessRule, AccessRules, _is_lower
+from app_framework.security.access_rule import WEBSOCKET, AccessRule
+from app_framework.security.access_rules import AccessRules, is_lower
 from app_framework.security.unmatched_rules import RoutePattern, RuleProblem, list_restricting
 
 _METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", WEBSOCKET)
@@ -83,7 +84,7 @@ def _is_left_open(rules: AccessRules, rule: AccessRule, route: RoutePattern) -> 
 
 def _demands_less(rules: AccessRules, rule: AccessRule, method: str, path: str) -> bool:
     """Return whether a request is admitted without the role or the groups of a rule."""
-    return _is_lower(rules.needs(method, path), rule.needs) or _lacks_groups(rules, rule, method, path)
+    return is_lower(rules.needs(method, path), rule.needs) or _lacks_groups(rules, rule, method, path)
 
 
 def _lacks_groups(rules: AccessRules, rule: AccessRule, method: str, path: str) -> bool:
@@ -142,6 +143,6 @@ def _explain(earlier: AccessRule, rule: AccessRule, method: str) -> str:
     if _covers(rule, earlier):
         return f"{cause} Write one rule with the role and the groups that the path should need."
     advice = f"{cause} Move it before that rule"
-    if earlier.groups or (rule.has_role and _is_lower(rule.needs, earlier.needs)):
+    if earlier.groups or (rule.has_role and is_lower(rule.needs, earlier.needs)):
         advice += ". It then decides alone, so give it the role and the groups that the path should need"
     return f"{advice}." if rule.methods else f"{advice}. If it is meant only for other methods, list its `methods`."

@@ -7,16 +7,13 @@ that a delete finds. So such a user reaches the data only through the cube.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from typing import TYPE_CHECKING
 
+from app_framework.security.access_rule import AccessRule
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.cube_rules import CubeRules
 from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.errors import RestrictedDataError, UnauthenticatedError
 from app_framework.security.principal import Principal, Role
-
-if TYPE_CHECKING:
-    from app_framework.security.access_rules import AccessRule
 
 _SHARED_STEPS = frozenset({"", "cubes", "databases", "studio"})
 """The steps that administrative routes share with others, so that a rule with them is not meant for these routes."""

@@ -16,7 +16,8 @@ from dataclasses import replace
 from functools import cached_property, lru_cache, reduce
 from typing import NamedTuple
 
-from app_framework.security.access_rules import ANYONE, READS, AccessRule, AccessRules, Needs, _is_lower, _stricter
+from app_framework.security.access_rule import ANYONE, READS, AccessRule, Needs
+from app_framework.security.access_rules import AccessRules, choose_stricter, is_lower
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.principal import Role
 from app_framework.security.protected_data import ProtectedData
@@ -80,7 +81,7 @@ def list_node_rules(rules: Iterable[AccessRule]) -> Iterator[AccessRule]:
 
 def _narrows(later: AccessRule, rule: AccessRule) -> bool:
     """Return whether a rule demands more below the path of an earlier one, which then must not open that too."""
-    return later.path.startswith(f"{rule.path}/") and (bool(later.groups) or _is_lower(rule.needs, later.needs))
+    return later.path.startswith(f"{rule.path}/") and (bool(later.groups) or is_lower(rule.needs, later.needs))
 
 
 class _Requirements(NamedTuple):
@@ -164,13 +165,13 @@ class NodeRules(_SelectedRules):
             # Each gets a selection of its own, so that it hides no later rule.
             if place not in places and rule.first_step in steps and (rule.groups or rule.needs is not ANYONE):
                 selections.append(self._select_once(places | {place}))
-        needs = reduce(_stricter, (rules.needs(method, path) for rules in selections))
-        restriction = reduce(_stricter, (rules.restriction(method, path) for rules in selections))
+        needs = reduce(choose_stricter, (rules.needs(method, path) for rules in selections))
+        restriction = reduce(choose_stricter, (rules.restriction(method, path) for rules in selections))
         groups = dict.fromkeys(wanted for rules in selections for wanted in rules.list_groups(method, path))
         for step, closed in self._admin_rules.items():
             if closed.leads(method, path):
                 naming = (rule for rule in opening.own if rule.names(step) and rule.leads(method, path))
-                needs = _stricter(needs, next(naming, closed).needs)
+                needs = choose_stricter(needs, next(naming, closed).needs)
         return _Requirements(needs, restriction, tuple(groups), opening.own_rule(method, path) is not None)
 
     def _select(self, places: frozenset[int]) -> AccessRules:

@@ -14,7 +14,7 @@ from difflib import SequenceMatcher
 from typing import Literal, NamedTuple
 
 from app_framework.errors import near_matches, with_near
-from app_framework.security.access_rules import ANYONE, AccessRule
+from app_framework.security.access_rule import ANYONE, AccessRule
 from app_framework.security.principal import Role
 
 Kind = Literal["cube", "table", "branch", "database", "keyed table"]

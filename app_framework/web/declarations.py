@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.security.access_rules import ANYONE, WEBSOCKET
+from app_framework.security.access_rule import ANYONE, WEBSOCKET
 from app_framework.security.data_use import DataDeclarations
 
 if TYPE_CHECKING:

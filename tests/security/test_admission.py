@@ -20,7 +20,8 @@ from app_framework.security import (
     ViewerTokens,
     login_watch,
 )
-from app_framework.security.access_rules import ANYONE, AccessRules
+from app_framework.security.access_rule import ANYONE
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.authorization import Authorization
 from app_framework.security.credentials import Credentials, hash_token
 from app_framework.security.cube_rules import CubeRule, CubeRules

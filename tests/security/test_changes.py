@@ -3,7 +3,8 @@
 import pytest
 
 from app_framework.security import AccessRule, ForbiddenError, Principal, Role, UnauthenticatedError
-from app_framework.security.access_rules import ANYONE, AccessRules
+from app_framework.security.access_rule import ANYONE
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.changes import Author, DataChange, check_change, list_unmet_branch_rules
 from app_framework.security.cube_rules import CubeRule, CubeRules
 

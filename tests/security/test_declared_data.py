@@ -22,7 +22,7 @@ from app_framework.boot import ApplicationContext
 from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.management.health_service import HealthService
 from app_framework.mcp.tools import TOOL_DATA, TOOLS
-from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.access_rule import WEBSOCKET
 from app_framework.security.data_use import DataUse
 from app_framework.sql_endpoint.protocol.commands import _READERS, STATEMENT_DATA
 from app_framework.sql_endpoint.protocol.session_commands import SESSION_COMMANDS

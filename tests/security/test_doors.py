@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given, strategies as st
 
 from app_framework.security import AccessRule, Authenticator, Authorization, ForbiddenError, Principal, Role
-from app_framework.security.access_rules import ANYONE, READS, WEBSOCKET, AccessRules, actuator_rules
+from app_framework.security.access_rule import ANYONE, READS, WEBSOCKET
+from app_framework.security.access_rules import AccessRules, actuator_rules
 from app_framework.security.errors import ROLELESS
 
 pytestmark = pytest.mark.slow

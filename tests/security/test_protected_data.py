@@ -17,7 +17,8 @@ from app_framework.boot import ApplicationContext
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security import Role
-from app_framework.security.access_rules import WEBSOCKET, AccessRules
+from app_framework.security.access_rule import WEBSOCKET
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
 from app_framework.studio.autoconfigure import StudioAutoConfiguration
 from app_framework.testing import ContextRunner

@@ -3,7 +3,8 @@
 import pytest
 
 from app_framework.security import AccessRule, Role
-from app_framework.security.access_rules import ANYONE, AccessRules
+from app_framework.security.access_rule import ANYONE
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.cube_rules import CubeRule, CubeRules
 from app_framework.security.data_use import DataDeclarations, DataUse
 from app_framework.security.lineage import CubeSources, Lineage

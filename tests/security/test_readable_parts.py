@@ -3,7 +3,7 @@
 import pytest
 
 from app_framework.security import ForbiddenError, Principal, Role, UnauthenticatedError
-from app_framework.security.access_rules import ANYONE, AccessRule
+from app_framework.security.access_rule import ANYONE, AccessRule
 from app_framework.security.authorization import require
 from app_framework.security.changes import Author, DataChange, check_change
 from app_framework.security.cube_rules import WHOLE, CubeRule, CubeRules, ReadablePart, UserValues

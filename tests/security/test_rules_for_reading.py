@@ -12,7 +12,8 @@ import yaml
 from app_framework import Application
 from app_framework.boot import ApplicationContext
 from app_framework.security import Role
-from app_framework.security.access_rules import ANYONE, READS, AccessRules
+from app_framework.security.access_rule import ANYONE, READS
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.properties import SecurityProperties
 from app_framework.security.rule_owners import NodeRules
 from app_framework.testing import Client, ContextRunner

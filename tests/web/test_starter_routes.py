@@ -7,7 +7,7 @@ from fastapi import APIRouter
 
 from app_framework.boot import auto_configuration, bean
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.security.access_rules import ANYONE
+from app_framework.security.access_rule import ANYONE
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Later, Routes, render_page
 from app_framework.web.autoconfigure import WebAutoConfiguration

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, any_of, auto_configuration, bean, on_component
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.security.access_rules import ANYONE, READS
+from app_framework.security.access_rule import ANYONE, READS
 from app_framework.security.node_certificate import NodeCertificate
 from app_framework.web.app import Routes, WebApp, import_later
 from app_framework.web.properties import ServerProperties

@@ -11,7 +11,7 @@ from app_framework._internal.lazy_exports import lazy_exports
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
 from app_framework.distribution.serving.write_guard import TableRoutes
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.security.access_rules import READS
+from app_framework.security.access_rule import READS
 from app_framework.security.lineage import DataKind, Lineage
 from app_framework.web.app import Routes, WebApp, import_later
 

@@ -21,7 +21,8 @@ from app_framework.boot import (
 from app_framework.cluster.http.autoconfigure import make_cluster_finder
 from app_framework.documents.http.section import DatabasesSection
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.security.access_rules import ONLY_READ_BY_POST, READS
+from app_framework.security.access_rule import READS
+from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.lineage import Lineage
 from app_framework.web.app import Direct, Later, Routes, WebApp, import_later
 from app_framework.web.studio import StudioSection

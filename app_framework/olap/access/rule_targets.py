@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.versions.branches import MASTER
-from app_framework.security.access_rules import AccessRule, AccessRules, _is_lower
+from app_framework.security.access_rule import AccessRule
+from app_framework.security.access_rules import AccessRules, _is_lower
 from app_framework.security.unmatched_rules import (
     Kind,
     RuleProblem,

@@ -27,7 +27,7 @@ from starlette.routing import BaseRoute
 from typing_extensions import TypedDict
 
 from app_framework.boot.decorators import mark, marker_of
-from app_framework.security.access_rules import ANYONE, Needs
+from app_framework.security.access_rule import ANYONE, Needs
 from app_framework.web.content.misplaced_fields import refuse_misplaced_fields
 from app_framework.web.content.request_body import BodyReader, RequestBody
 from app_framework.web.problems import CODES, PROBLEM_JSON, Facts

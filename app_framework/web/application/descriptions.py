@@ -14,7 +14,7 @@ from fastapi import FastAPI
 from fastapi.openapi.utils import get_openapi
 from starlette.routing import BaseRoute
 
-from app_framework.security.access_rules import ANYONE
+from app_framework.security.access_rule import ANYONE
 from app_framework.web.api_docs.openapi import SECURITY_SCHEMES, Access, complete
 from app_framework.web.application.paths import strip_types
 from app_framework.web.application.route_tree import OwnRoute

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from app_framework.security import Principal, UnauthenticatedError
-from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.access_rule import WEBSOCKET
 from app_framework.security.credentials import NO_CREDENTIALS
 from app_framework.security.errors import MissingGroupError
 from app_framework.web.scope_keys import REQUEST_CONTEXT

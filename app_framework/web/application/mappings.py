@@ -11,7 +11,8 @@ from starlette.staticfiles import StaticFiles
 
 from app_framework.boot.actuator import RouteMapping
 from app_framework.boot.origin import describe
-from app_framework.security.access_rules import ANYONE, WEBSOCKET, AccessRules
+from app_framework.security.access_rule import ANYONE, WEBSOCKET
+from app_framework.security.access_rules import AccessRules
 from app_framework.web.application.guards import GroupGuard
 from app_framework.web.application.paths import strip_types
 from app_framework.web.routing import open_all

@@ -14,7 +14,7 @@ from starlette.middleware.cors import CORSMiddleware
 from starlette.routing import BaseRoute, Host, Match, Mount, Router, WebSocketRoute
 from starlette.types import Scope
 
-from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.access_rule import WEBSOCKET
 from app_framework.web.application.guards import GroupGuard, guards_of
 from app_framework.web.application.parts import layers_of
 from app_framework.web.application.sources import WebSources

@@ -8,7 +8,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from app_framework.security import AccessRule
-from app_framework.security.access_rules import WEBSOCKET, AccessRules
+from app_framework.security.access_rule import WEBSOCKET
+from app_framework.security.access_rules import AccessRules
 from app_framework.security.data_use import DataDeclarations
 from app_framework.security.errors import UnmatchedRulesError
 from app_framework.security.ineffective_rules import Side, find_open_queries, find_shadowed_rules, find_uncovered_routes

@@ -23,7 +23,8 @@ from websockets.sync.client import connect
 from app_framework.boot import ApplicationContext
 from app_framework.messaging.memory import MemoryNetwork
 from app_framework.security import AccessRule, Role
-from app_framework.security.access_rules import WEBSOCKET, AccessRules
+from app_framework.security.access_rule import WEBSOCKET
+from app_framework.security.access_rules import AccessRules
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp
 from tests.olap.access.ruled_shop import EU, MODEL, RULES, as_user, opened

@@ -10,7 +10,7 @@ from websockets.sync.client import connect
 
 from app_framework.olap import CubeQuery, Drillthrough
 from app_framework.security import Principal
-from app_framework.security.access_rules import WEBSOCKET
+from app_framework.security.access_rule import WEBSOCKET
 from app_framework.security.viewer_routes import VIEWER_ROUTES
 from app_framework.testing import Client
 from app_framework.web import WebApp
