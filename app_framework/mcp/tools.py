@@ -17,8 +17,8 @@ from app_framework.mcp.arguments import checked, tool
 from app_framework.mcp.cube_search import rank_cubes
 from app_framework.mcp.member_check import MemberCheck, find_containing, find_similar
 from app_framework.olap import CubeQuery, Manager
+from app_framework.olap.completeness import list_result_warnings
 from app_framework.olap.explanations.change_explanation import ChangeQuery, explain_change
-from app_framework.olap.freshness import list_result_warnings
 from app_framework.olap.http.section import widest_first
 from app_framework.olap.model.level_names import named_levels
 from app_framework.security.data_use import DataUse

@@ -12,8 +12,8 @@ from app_framework.olap.interfaces import Queryable
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.errors import ModelProblem
-    from app_framework.olap.base_cube import WriteForwarder
     from app_framework.olap.cube import Cube
+    from app_framework.olap.interfaces import WriteForwarder
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.definition import WholeDefinition
 

@@ -37,8 +37,8 @@ from app_framework.client.text import missing_text
 from app_framework.database.engine.result_size import PYTHON_ROWS_MAX
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.access.local_writes import check_local_write
+from app_framework.olap.completeness import list_result_warnings
 from app_framework.olap.errors import INVALID_REQUEST, QueryError, QueryProblem
-from app_framework.olap.freshness import catch_up, list_result_warnings
 from app_framework.olap.scenarios.local_branches import change_local_branch, describe_change
 from app_framework.security.changes import Author, DataChange
 
@@ -157,11 +157,10 @@ class NodeCubeAccess(CubeAccess):
         return await _convert_cells(cells)
 
     async def _query_in_bulk(self, cube: str, query: object) -> CellSet:
-        from app_framework.olap.execution.fetching import query_in_bulk
 
         manager = self._manager
         parsed = manager.read(cube, query)
-        return await query_in_bulk(manager._route_query(cube, parsed), parsed)
+        return await manager._route_query(cube, parsed).query_in_bulk(parsed)
 
     @in_node
     async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:
@@ -239,7 +238,7 @@ class NodeCubeAccess(CubeAccess):
         found = self._manager.route_members(cube, wanted["level"])
         options = dict(wanted)
         least = options.pop("min-version", {})
-        await catch_up(found, CubeQuery(["-"], branch=options["branch"], min_version=least))
+        await found.catch_up(CubeQuery(["-"], branch=options["branch"], min_version=least))
         members = await found.members(**options)
         in_utc = [shown_in(UTC, member) if getattr(member, "tzinfo", None) else member for member in members]
         return dict(to_json_value({"members": in_utc, **write_warnings(list_result_warnings(members))}))

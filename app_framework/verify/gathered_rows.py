@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.model.amounts import write_tables
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.execution.drillthrough import Drillthrough
 from app_framework.olap.query import CubeQuery
@@ -144,7 +143,7 @@ def read_defaults(cube: Queryable, model: NaiveModel, versions: Mapping[str, int
 
 
 def _readable(cube: Queryable, versions: Mapping[str, int]) -> Mapping[str, int] | None:
-    return versions if as_base(cube).keeps_versions else None
+    return versions if cube.keeps_versions else None
 
 
 class GatheredCube:

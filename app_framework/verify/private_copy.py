@@ -16,7 +16,6 @@ from app_framework.database.errors import ModelError
 from app_framework.database.limits import DatabaseLimits
 from app_framework.database.model.changes import Condition, Delete, Insert
 from app_framework.database.model.schema import Table
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.calculation import Lookup
 from app_framework.olap.model.cube_model import CalculatedMeasure, built_on
@@ -96,7 +95,7 @@ class PrivateCopy:
         # A sample of the rows must not decide anew which tables are calendars.
         self.cube = Cube(replace(cube.models.get(), roles=None), self._database)
         # The definition of a part also has what its user must not see, so no other model is built from it.
-        self._definition = None if as_base(cube).is_part else cube.model.definition
+        self._definition = None if cube.is_part else cube.model.definition
         self._variants: dict[Variant, Cube | None] = {"same": self.cube}
         self.changes = [self._add_rows, self._remove_rows]
 

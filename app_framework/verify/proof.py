@@ -23,10 +23,10 @@ from app_framework._internal.tabular.quoting import literal
 from app_framework.errors import FrameworkError, UserError
 from app_framework.olap.builder.query_measures import define_aliases
 from app_framework.olap.builder.row_formulas import split_formulas
+from app_framework.olap.completeness import is_cacheable
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import TooLargeError
-from app_framework.olap.freshness import is_cacheable
-from app_framework.olap.periods.relative_dates import resolve_periods
+from app_framework.olap.periods.cube_periods import resolve_periods
 from app_framework.olap.query import CubeQuery
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.comparison import same, without_zone

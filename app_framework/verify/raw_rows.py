@@ -16,10 +16,8 @@ from app_framework._internal.text.time_zones import write_duckdb_zone
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.database.expressions.parser import ExpressionParser
 from app_framework.database.versions.branches import MASTER
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.dimension import Level
-from app_framework.olap.periods.relative_dates import dates_of
 from app_framework.verify.aggregations import NotVerifiedError
 from app_framework.verify.arrays import NAIVE_TEMPLATES
 from app_framework.verify.calendar import NaiveCalendars
@@ -87,7 +85,7 @@ class RawRows:
         Raises:
             NotVerifiedError: the rows of the cube are not one kind of facts.
         """
-        is_part = as_base(cube).is_part
+        is_part = cube.is_part
         periods = {level.full_name: level.period for level in list_levels(cube)}
         if not isinstance(cube, Cube):
             merged = definition_of(cast("QueryCube", cube))
@@ -223,5 +221,5 @@ class RawRows:
 
 def list_levels(cube: Queryable) -> list[Level]:
     """Return the levels of a cube, or of a query cube, as they were built."""
-    dates = dates_of(cube)
+    dates = cube.dates
     return [*dates.read_levels().model.levels] if dates else []

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, cast
 from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.stand_ins import StandInError
 from app_framework.database.errors import QueryTimeoutError
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.errors import QueryError
 from app_framework.olap.query import CubeQuery
@@ -388,7 +387,7 @@ def verify(
     if isinstance(cube, Cube) and cube.outside is not None:
         reason = f"its rows are in engine {cube.outside.engine!r}; `af engines check` compares it with DuckDB"
         return Report(cube.name, seed, not_checked={cube.name: reason})
-    if not as_base(cube).reads_here(None):
+    if not cube.reads_here(None):
         reason = "this node has no current copy of its rows; verify it on a node that has one"
         return Report(cube.name, seed, not_checked={cube.name: reason})
     with ExitStack() as opened:

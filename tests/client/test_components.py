@@ -201,14 +201,14 @@ def test_a_warning_that_nobody_asked_for_refuses_objects(
     context: ApplicationContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     marks = ({"node": "a", "members": {}, "reason": "behind"},)
-    query = Cube._query_in_bulk
+    query = Cube.query_in_bulk
 
     async def mark(*arguments: Any) -> object:
         found = await query(*arguments)
         found.partial, found.missing = True, marks
         return found
 
-    monkeypatch.setattr(Cube, "_query_in_bulk", mark)
+    monkeypatch.setattr(Cube, "query_in_bulk", mark)
     answer = context[Cubes]["sales"].query("orders")
     with pytest.raises(UnavailableProblemError, match='unavailable="partial"'):
         answer.to_objects(dict)

@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any, cast
+from collections.abc import Collection, Coroutine, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from app_framework.database.errors import StaleTableError
 from app_framework.distribution.copies.messages import Read, keep_own_version
 from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.olap.access.reads import READS, CubeProxy, find_request
-from app_framework.olap.base_cube import BaseCube, as_base
-from app_framework.olap.periods.relative_dates import RelativeDates, dates_of
+from app_framework.olap.periods.relative_dates import RelativeDates
 from app_framework.security.cube_rules import WHOLE, ReadablePart
 
 if TYPE_CHECKING:
-    from app_framework.database import CommitListener
+    from app_framework.database import CommitListener, Database
     from app_framework.distribution.copies.cube_copies import CubeCopies
+    from app_framework.olap.access.own_rows import OwnRows
     from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
 
-_AWAITED = ("query", "_query_in_bulk", "query_arrow", "query_stream", "drillthrough")
+T = TypeVar("T")
+_AWAITED = ("query", "query_in_bulk", "query_arrow", "query_stream", "drillthrough")
 
 
 class CopiedCube(CubeProxy):
@@ -32,31 +32,16 @@ class CopiedCube(CubeProxy):
         part: the part that `local` shows.
     """
 
-    __slots__ = ("_af_base_cube", "_dates", "_remote", "_remote_base", "copies", "local")
+    __slots__ = ("_remote", "copies", "dates", "local")
+    spans_nodes = True
 
     def __init__(self, local: Queryable, copies: CubeCopies, part: ReadablePart = WHOLE) -> None:
         self.local = local
         self.copies = copies
         self._remote = RemoteCube(local, copies, part)
-        dates = dates_of(local)
+        dates = local.dates
         assert dates is not None, "cubes over a database and query cubes resolve periods"
-        self._dates = RelativeDates(cast("Queryable", self), dates.clock, dates.model_for)
-        self._remote_base = self._remote.base
-        self._af_base_cube = replace(
-            as_base(local),
-            read_condition=lambda: self._choose_base().read_condition(),
-            find_dates=lambda: self._dates,
-            has_same_rows=self._has_same_rows,
-            catch_up=self._catch_up,
-            find_own_rows=lambda: self._choose_base().find_own_rows(),
-            read_lasting_condition=lambda: self._choose_base().read_lasting_condition(),
-            list_branches=lambda: self._choose_base().list_branches(),
-            open_batch=self._open_batch,
-            run_from_thread=lambda work: self._choose_base().run_from_thread(work),
-            reads_here=self._reads_here,
-            find_tables=lambda: as_base(local).find_tables() if copies.serves_here() else None,
-            spans_nodes=lambda: True,
-        )
+        self.dates = RelativeDates(cast("Queryable", self), dates.clock, dates.model_for)
 
     def listen(self) -> CommitListener:
         """Return a listener that also receives the commits of the node that answers instead of this one."""
@@ -68,12 +53,61 @@ class CopiedCube(CubeProxy):
         """Return the cube that answers as if only a part of its rows and names existed."""
         return CopiedCube(self.local.readable(part), self.copies.for_part(part), part)
 
+    def read_condition(self) -> str:
+        """Return the condition of the serving node."""
+        return self._choose_cube().read_condition()
+
+    def read_lasting_condition(self) -> str | None:
+        """Return the lasting condition, which is known only while this node serves."""
+        return self.local.read_lasting_condition() if self.copies.serves_here() else None
+
+    def find_own_rows(self) -> OwnRows | None:
+        """Return the rows of its user, whose changes are tracked only while this node serves."""
+        return self.local.find_own_rows() if self.copies.serves_here() else None
+
+    def find_tables(self) -> tuple[Database, Collection[str]] | None:
+        """Return the tables of this node while it serves."""
+        return self.local.find_tables() if self.copies.serves_here() else None
+
+    def list_branches(self) -> Collection[str]:
+        """Return the branches of the serving node."""
+        return self._choose_cube().list_branches()
+
+    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in an event loop where it can reach the serving node."""
+        return self._choose_cube().run_from_thread(work)
+
+    def has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        """Return whether this node serves a query, and knows that its tables have not changed."""
+        copies = self.copies
+        return copies.serves_here(query) and self.local.has_same_rows(keep_own_version(query, copies.node), old, new)
+
+    async def catch_up(self, query: CubeQuery) -> None:
+        """Wait until the commits that a query must see are known, on whichever node serves it."""
+        if self.copies.serves_here(query):
+            await self.copies.confirm(query)
+            await self.local.catch_up(keep_own_version(query, self.copies.node))
+        else:
+            await self._remote.catch_up(query)
+
+    def open_batch(self, queries: Sequence[CubeQuery]) -> CubeBatch | None:
+        """Return the batch of the local cube, if this node computes all queries."""
+        return self.local.open_batch(queries) if all(map(self.reads_here, queries)) else None
+
+    def reads_here(self, query: Read | None) -> bool:
+        """Return whether this node computes a query as it is."""
+        return (
+            self.copies.serves_here(query)
+            and not self.copies.list_unconfirmed(query)
+            and (query is None or keep_own_version(query, self.copies.node) is query)
+        )
+
     def _af_find(self) -> Queryable:
         return self.local
 
     def _af_read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
         if (parameter := READS[method]) is None:
-            return getattr(self.local if self.copies.serves_here() else self._remote, method)(*args, **kwargs)
+            return getattr(self._choose_cube(), method)(*args, **kwargs)
         read = find_request(method, args, kwargs)
         kwargs.pop(parameter, None)
         if method in _AWAITED and read is not None and read.fresh:
@@ -107,31 +141,9 @@ class CopiedCube(CubeProxy):
             return getattr(self.local, method)(read and keep_own_version(read, copies.node), *args, **kwargs)
         return getattr(self._remote, method)(read, *args, **kwargs)
 
-    def _choose_base(self) -> BaseCube:
-        """Return the internal operations of the cube that serves ordinary requests now."""
-        return as_base(self.local) if self.copies.serves_here() else self._remote_base
-
-    def _has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
-        if self.copies.serves_here(query):
-            return as_base(self.local).has_same_rows(keep_own_version(query, self.copies.node), old, new)
-        return self._remote_base.has_same_rows(query, old, new)
-
-    async def _catch_up(self, query: CubeQuery) -> None:
-        if self.copies.serves_here(query):
-            await self.copies.confirm(query)
-            await as_base(self.local).catch_up(keep_own_version(query, self.copies.node))
-        else:
-            await self._remote_base.catch_up(query)
-
-    def _open_batch(self, queries: Sequence[CubeQuery]) -> CubeBatch | None:
-        return as_base(self.local).open_batch(queries) if all(map(self._reads_here, queries)) else None
-
-    def _reads_here(self, query: Read | None) -> bool:
-        return (
-            self.copies.serves_here(query)
-            and not self.copies.list_unconfirmed(query)
-            and (query is None or keep_own_version(query, self.copies.node) is query)
-        )
+    def _choose_cube(self) -> Queryable | RemoteCube:
+        """Return the cube that serves ordinary requests now."""
+        return self.local if self.copies.serves_here() else self._remote
 
     def __setattr__(self, name: str, value: object) -> None:
         object.__setattr__(self if name in CopiedCube.__slots__ else self.local, name, value)

@@ -5,16 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.messages import Read, Request, read_cells, read_rows
 from app_framework.errors import ServiceUnavailableError
-from app_framework.olap.base_cube import BaseCube, as_base
+from app_framework.olap.completeness import attach_warnings, check_complete
 from app_framework.olap.cube import milliseconds_since
 from app_framework.olap.execution.arrow import cell_stream
-from app_framework.olap.freshness import attach_warnings, check_complete
 from app_framework.olap.query import CubeQuery, Unavailable
 
 if TYPE_CHECKING:
@@ -31,7 +30,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, eq=False)
 class RemoteCube:
-    """Has the members of `Queryable` and of `BaseCube` that depend on rows."""
+    """Has the members of `Queryable` that depend on rows."""
 
     local: Queryable  # checks names
     copies: CubeCopies
@@ -46,7 +45,7 @@ class RemoteCube:
         return cells
 
     query_arrow = query
-    _query_in_bulk = query
+    query_in_bulk = query
 
     async def query_stream(self, query: CubeQuery) -> CellStream:
         """Answer a query in batches of Arrow."""
@@ -54,7 +53,7 @@ class RemoteCube:
 
     def query_sync(self, query: CubeQuery) -> CellSet:
         """Answer a query, and block this thread until then."""
-        return self._run_from_thread(self.query(query))
+        return self.run_from_thread(self.query(query))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Return how the other node answers a query."""
@@ -62,7 +61,7 @@ class RemoteCube:
 
     def explain_sync(self, query: CubeQuery) -> dict[str, object]:
         """Explain a query, and block this thread until then."""
-        return self._run_from_thread(self.explain(query))
+        return self.run_from_thread(self.explain(query))
 
     async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts."""
@@ -74,7 +73,7 @@ class RemoteCube:
 
     def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts, and block this thread until then."""
-        return self._run_from_thread(self.drillthrough(drillthrough))
+        return self.run_from_thread(self.drillthrough(drillthrough))
 
     async def members(self, level: str, *, unavailable: Unavailable = "fail", **options: object) -> tuple[object, ...]:
         """Return the members of a level."""
@@ -112,40 +111,29 @@ class RemoteCube:
     async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> None:
         """Return None: only another query shows whether a result has changed."""
 
-    @property
-    def base(self) -> BaseCube:
-        """The internal operations, as the other node would do them."""
-        return replace(
-            as_base(self.local),
-            read_condition=self._read_condition,
-            has_same_rows=lambda query, old, new: False,
-            catch_up=self._catch_up,
-            find_own_rows=lambda: None,
-            read_lasting_condition=lambda: None,
-            list_branches=self._list_branches,
-            run_from_thread=self._run_from_thread,
-        )
-
-    async def _catch_up(self, query: CubeQuery) -> None:
+    async def catch_up(self, query: CubeQuery) -> None:
         """Fetch the newest versions, because their announcement may arrive after a write was acknowledged."""
         await self._send("status", query, {"min-version": dict(query.min_version)})
 
-    def _read_condition(self) -> str:
+    def read_condition(self) -> str:
+        """Return the serving node and the state of its cube."""
         status = self.copies.find_serving_node()
         return f"{status.node} {status.cubes[self.copies.name]}" if status else "unavailable"
 
-    def _list_branches(self) -> Collection[str]:
+    def list_branches(self) -> Collection[str]:
+        """Return the branches of the serving node."""
         status = self.copies.find_serving_node()
         return status.versions.keys() - {MASTER} if status else ()
 
-    def _run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine in the event loop of the cluster, and block this thread until it ends."""
         return self.copies.cluster.run_from_thread(work)
 
     async def _send(self, kind: str, read: Read, document: Any = None) -> tuple[Mapping[str, Any], bytes]:
         if isinstance(read, CubeQuery):
-            read = as_base(self.local).with_timeout(read)
+            read = self.local.with_timeout(read)
         else:
-            read = read.with_filters(as_base(self.local).with_timeout(read.query))
+            read = read.with_filters(self.local.with_timeout(read.query))
         copies = self.copies
         document = read.to_dict() if document is None else document
         request = Request(copies.name, kind, document, self.part, copies.model, copies.rules)

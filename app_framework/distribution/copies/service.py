@@ -20,9 +20,9 @@ from app_framework.distribution.placement.copies import LOADING
 from app_framework.distribution.protocol.data_cube_requests import REPLIES, read_tenant_header
 from app_framework.distribution.protocol.json_documents import write_json
 from app_framework.errors import ServiceUnavailableError
+from app_framework.olap.completeness import list_result_warnings
 from app_framework.olap.errors import QueryError
 from app_framework.olap.execution.drillthrough import read_drillthrough
-from app_framework.olap.freshness import list_result_warnings
 from app_framework.olap.long_queries import LONG_BYTES, run_off_loop
 from app_framework.olap.query import CubeQuery
 

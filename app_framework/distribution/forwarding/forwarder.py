@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from typing_extensions import override
 
 from app_framework.distribution.protocol.table_write import Caller, TableWrite
-from app_framework.olap.base_cube import WriteForwarder
+from app_framework.olap.interfaces import WriteForwarder
 
 if TYPE_CHECKING:
     from app_framework.client.cube_writes import BranchChange, CubeCommit, CubeWrite

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 READS: Mapping[str, str | None] = {
     **dict.fromkeys(("query", "query_arrow", "query_stream", "query_sync", "explain", "explain_sync"), "query"),
-    **dict.fromkeys(("_query_in_bulk", "check", "plan", "tables", "untouched", "versions"), "query"),
+    **dict.fromkeys(("query_in_bulk", "check", "plan", "tables", "untouched", "versions"), "query"),
     **dict.fromkeys(("drillthrough", "drillthrough_sync", "check_drillthrough"), "drillthrough"),
     "members": None,
 }

@@ -59,8 +59,6 @@ class ReadableCube(Cube):
         ModelError: the part does not fit the cube.
     """
 
-    _is_part = True
-
     def __init__(self, whole: Cube, part: ReadablePart, *, is_blank: bool = False) -> None:
         self._whole = whole
         self._part = part
@@ -81,12 +79,18 @@ class ReadableCube(Cube):
         )
         self.reader.share_memory(whole.reader)
 
+    @property
+    @override
+    def is_part(self) -> bool:
+        return True
+
     @cached_property
     def _own_rows(self) -> OwnRows | None:
         members = track_members(self._whole, self.model.joins.rule) if self.outside is None else None
         return None if members is None else OwnRows(self.database, members)
 
-    def _find_own_rows(self) -> OwnRows | None:
+    @override
+    def find_own_rows(self) -> OwnRows | None:
         return self._own_rows
 
     def _add_own_rows(self, shared: CubeModel, whole: CubeModel) -> CubeModel:

@@ -70,6 +70,10 @@ class CubeAttributes(Protocol):
     def name(self) -> str:
         """The name of the cube."""
 
+    @property
+    def is_part(self) -> bool:
+        """Whether rules keep some rows or names from its user."""
+
 
 class CubeReader(ABC):
     """Reads the rows of one cube, wherever they are."""

@@ -5,26 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
-from app_framework.olap.base_cube import FrameworkCube
 from app_framework.olap.cellset import CellColumn, CellSet, read_rows
 
 if TYPE_CHECKING:
     from app_framework._internal.tabular.rows import ArrowTable, Row
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.olap.execution.cube_reader import Fetch
-    from app_framework.olap.interfaces import Queryable
-    from app_framework.olap.query import CubeQuery
 
 Fetching = Literal["rows", "arrow", "bulk"]
 """As Python values, as Arrow, or as Arrow if there are many. The last two need a statement that bounds its rows."""
 Fetched: TypeAlias = "list[Row] | ArrowTable"
-
-
-async def query_in_bulk(cube: Queryable, query: CubeQuery) -> CellSet:
-    """Run a query for a reader of whole columns. Most kinds of cubes then fetch a large result as Arrow."""
-    # A wrapper in user code may forward unknown attributes, which would bypass its own `query`.
-    run = getattr(cube, "_query_in_bulk", cube.query) if isinstance(cube, FrameworkCube) else cube.query
-    return await run(query)
 
 
 def choose_fetch(cursor: Cursor, fetching: Fetching) -> Fetch[Fetched]:

@@ -17,7 +17,6 @@ from typing import Any, cast
 
 from app_framework._internal.additivity import read_exceptions
 from app_framework._internal.result_warnings import write_warnings
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.explanations.compared_times import list_compared_times, list_source_levels
@@ -27,7 +26,7 @@ from app_framework.olap.model.additivity import Additivity
 from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Shift
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, built_on
 from app_framework.olap.model.language import ROWS_BEHIND
-from app_framework.olap.periods.relative_dates import dates_of, pin_periods
+from app_framework.olap.periods.cube_periods import pin_periods
 from app_framework.olap.planner.foreign_levels import ForeignLevels
 from app_framework.olap.query import DEFINED_MAX, is_period
 
@@ -136,7 +135,7 @@ def _refuse_bridged_levels(described: Mapping[str, Any], change_query: ChangeQue
 
 async def _read_model(manager: Manager, cube: str, change_query: ChangeQuery) -> CubeModel | None:
     """Return the model with the measures that the query defines, None for a cube of user code."""
-    dates = dates_of(manager.cube(cube))
+    dates = manager.cube(cube).dates
     if dates is None:
         return None
     query = await dates.pin(manager.read(cube, change_query.query_of(change_query.after)))
@@ -198,10 +197,10 @@ class _Explainer:
         self._is_estimated = described["kind"] in ESTIMATED
         self._members_max = 0  # of the level that is being explained
         # Reading only the rows of the periods is faster, but would change the members of levels from measures.
-        dates = dates_of(manager.cube(cube))
+        dates = manager.cube(cube).dates
         has_cohorts = dates is not None and any(level.measured for level in dates.read_levels().model.levels)
         self._reads_periods = not has_cohorts and not change_query.scope.get("any")
-        self._keeps_versions = as_base(manager.cube(cube)).keeps_versions
+        self._keeps_versions = manager.cube(cube).keeps_versions
         self._totals: tuple[Any, Any] = (None, None)
         self._explained: list[tuple[str, Counter[str]]] = []
         self.left_out: list[str] = []

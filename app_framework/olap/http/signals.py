@@ -21,8 +21,7 @@ from weakref import WeakKeyDictionary
 
 from app_framework.database.feeding.refresh import catch_up_sources, has_read_sources
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap.base_cube import as_base
-from app_framework.olap.freshness import catch_up, describe_state
+from app_framework.olap.freshness import describe_state
 from app_framework.olap.query import CubeQuery
 from app_framework.olap.scenarios.level import uses_branch_level
 from app_framework.web.access import access_of
@@ -97,7 +96,7 @@ class Reload:
         named = query.copy_with(min_version=versions)
         with suppress(ServiceUnavailableError, UserError):
             cube = self.manager._route_query(self.cube, query)
-            await catch_up(cube, named)
+            await cube.catch_up(named)
             if _is_available(cube, named) or not _is_available(cube, query):
                 return versions
         await self.read_sources(signal, unless_local_s=RETRY_S)
@@ -106,7 +105,7 @@ class Reload:
     async def read_sources(self, signal: Signal, *, unless_local_s: float = 0.0) -> None:
         """Wait until this process has read the sources after a signal, or note when the client should ask again."""
         wait_s = unless_local_s
-        if local := as_base(self.manager.cube(self.cube)).find_tables():
+        if local := self.manager.cube(self.cube).find_tables():
             wait_s = await catch_up_sources(*local, signal.received_s, WAIT_S)
         if wait_s:
             self.headers["X-Signal-Wait"] = str(math.ceil(wait_s))
@@ -137,17 +136,17 @@ async def prepare_reload(request: Request, manager: Manager, name: str | None) -
     if name is None or not access_of(request).allows("POST", f"/cubes/{name}/query"):
         return reload
     with suppress(ServiceUnavailableError, UserError):  # the query reports it
-        base = as_base(manager.cube(name))
+        cube = manager.cube(name)
         process = identify_process(manager)
         if signal is not None:
             reload.headers["X-Signal-Wait"] = "0"
         if signal is not None and signal.process != process:
-            if not base.spans_nodes():
+            if not cube.spans_nodes:
                 await reload.read_sources(signal)
             elif not _has_settled(signal, manager, name):
                 reload.signal = signal
-        reload.headers["X-State"] = describe_state(manager.cube(name))
-        if not base.spans_nodes():
+        reload.headers["X-State"] = describe_state(cube)
+        if not cube.spans_nodes:
             reload.headers["X-Process"] = process
     return reload
 
@@ -172,7 +171,7 @@ def _has_settled(signal: Signal, manager: Manager, name: str) -> bool:
     """Return whether the copy of this node has the change of an old signal, so that it need not forward requests."""
     if time.monotonic() - signal.received_s < SETTLED_S:
         return False
-    local = as_base(manager.cube(name)).find_tables()
+    local = manager.cube(name).find_tables()
     return local is not None and has_read_sources(*local, signal.received_s)
 
 

@@ -15,16 +15,15 @@ from dataclasses import dataclass, replace
 from datetime import date, datetime, tzinfo
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework._internal.text.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
 from app_framework.database.engine.zone_rules import load_zone
 from app_framework.errors import ServiceUnavailableError, UserError
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.calendars.placeholders import LAST_DAY, is_placeholder
+from app_framework.olap.completeness import is_cacheable
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
-from app_framework.olap.freshness import is_cacheable
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.model.calculation import At
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, built_on
@@ -47,7 +46,6 @@ if TYPE_CHECKING:
     from app_framework._internal.clock import Clock
     from app_framework._internal.tabular.rows import Row
     from app_framework.olap.cellset import CellSet
-    from app_framework.olap.interfaces import Queryable
     from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Level
 
@@ -83,6 +81,26 @@ class _CalendarLookup:
     complete: Callable[[Sequence[Row]], RelativePeriod]  # returns the period with what the rows of that query show
 
 
+class ProbedCube(Protocol):
+    """The members of `Queryable` with which a cube is asked for its days and members."""
+
+    @property
+    def fingerprint(self) -> str:
+        """The fingerprint of the model."""
+
+    def versions(self, query: CubeQuery | None = None) -> Mapping[str, int]:
+        """Return the versions that a query would read now."""
+
+    def check(self, query: CubeQuery) -> tuple[QueryProblem, ...]:
+        """Return every error in a query."""
+
+    async def query(self, query: CubeQuery) -> CellSet:
+        """Run a query."""
+
+    def query_sync(self, query: CubeQuery) -> CellSet:
+        """Run a query and block this thread until then."""
+
+
 class RelativeDates:
     """Resolves the relative periods in the queries to one cube.
 
@@ -96,7 +114,7 @@ class RelativeDates:
 
     def __init__(
         self,
-        cube: Queryable,
+        cube: ProbedCube,
         clock: Clock,
         model_for: Callable[[CubeQuery], CubeModel],
         time_zone: str = "",
@@ -526,36 +544,6 @@ def _resume(steps: _Probing[CubeQuery], cells: CellSet | None) -> tuple[bool, Cu
         return False, next(steps) if cells is None else steps.send(cells)
     except StopIteration as done:
         return True, done.value
-
-
-def dates_of(cube: Queryable) -> RelativeDates | None:
-    """Return the resolver of a cube, None for a cube of user code."""
-    return as_base(cube).find_dates()
-
-
-def may_need_members(cube: Queryable, query: CubeQuery) -> bool:
-    """Return whether `pin_periods` may look up the periods of ranges of dates for a query to any cube."""
-    dates = dates_of(cube)
-    return dates is not None and dates.may_need_members(query)
-
-
-async def pin_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:
-    """Return a query to any cube with a date in each of its relative periods."""
-    dates = dates_of(cube)
-    return query if dates is None else await dates.pin(query)
-
-
-def resolve_periods(cube: Queryable, query: CubeQuery) -> CubeQuery:
-    """Return a query to any cube with plain filters instead of its relative periods. This blocks the calling thread.
-
-    Raises:
-        QueryError: a period has an error.
-    """
-    dates = dates_of(cube)
-    plain = Expansion(query) if dates is None else dates.expand(dates.pin_sync(query))
-    if plain.problems:
-        raise QueryError.of(plain.problems)
-    return plain.query
 
 
 def _replace_filters(query: CubeQuery, change: Callable[[str, Filters], Filters]) -> CubeQuery:

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from typing_extensions import override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.result_warnings import LOST, ResultWarning
@@ -20,15 +22,15 @@ from app_framework.database.errors import QueryTimeoutError
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.olap.access.cube_proxies import find_branch_refusal
-from app_framework.olap.base_cube import BaseCube, FrameworkCube, as_base
 from app_framework.olap.batch import run_queries
 from app_framework.olap.cellset import CellSet
+from app_framework.olap.completeness import attach_warnings, check_complete
 from app_framework.olap.cube import MEMBERS_MAX, Cube, milliseconds_since
 from app_framework.olap.errors import UNKNOWN_BRANCH, UNKNOWN_VERSION, QueryError, QueryProblem
 from app_framework.olap.execution.arrow import cell_stream
 from app_framework.olap.execution.cellstream import CellStream
 from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
-from app_framework.olap.freshness import attach_warnings, catch_up, check_complete, read_state
+from app_framework.olap.freshness import read_state
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.long_queries import is_long, read_ahead
 from app_framework.olap.query import CubeQuery, In, NotIn, Unavailable
@@ -47,6 +49,10 @@ from app_framework.olap.scenarios.splitting import (
 )
 from app_framework.security.closed_tables import ClosedBranches
 
+if TYPE_CHECKING:
+    from app_framework.database.commits.commit_listener import CommitListener
+    from app_framework.security.cube_rules import ReadablePart
+
 T = TypeVar("T")
 ATTEMPTS_MAX = 10
 ANNOUNCEMENT_S = 0.05
@@ -54,8 +60,8 @@ ANNOUNCEMENT_S = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class SideBySide(FrameworkCube):
-    """A cube with the level `@branch`. It has the methods of `Queryable` that take a request."""
+class SideBySide(Queryable):
+    """A cube with the level `@branch`."""
 
     cube: Queryable
     closed: ClosedBranches
@@ -69,11 +75,11 @@ class SideBySide(FrameworkCube):
     @property
     def fingerprint(self) -> str:
         """The state of the cube, with the branches that the user sees."""
-        return f"{read_state(self.cube)} {self.list_branches()} {self._list_warnings() or ''}"
+        return f"{read_state(self.cube)} {self._list_members()} {self._list_warnings() or ''}"
 
-    def list_branches(self) -> list[str]:
+    def _list_members(self) -> list[str]:
         """Return the members of the level, master first."""
-        names = as_base(self.cube).list_branches() if self.closed.may_list else ()
+        names = self.cube.list_branches() if self.closed.may_list else ()
         return [MASTER, *sorted(name for name in names if name not in self.closed.names)]
 
     async def members(
@@ -91,7 +97,7 @@ class SideBySide(FrameworkCube):
             raise refuse("limit", f"`limit` is a whole number from 0 to {MEMBERS_MAX:,}.")
         if version is not None:
             raise refuse("version", "the list of branches has no versions. Leave out `version`.")
-        names = [name for name in self.list_branches() if name.startswith(prefix or "")]
+        names = [name for name in self._list_members() if name.startswith(prefix or "")]
         warnings = self._list_warnings()
         check_complete(warnings, unavailable)
         return attach_warnings(names[:limit], warnings)
@@ -116,13 +122,9 @@ class SideBySide(FrameworkCube):
         """Return the tables whose rows may affect the result of a query."""
         return self.cube.tables(narrow_query(query, MASTER))
 
-    async def untouched(self, query: CubeQuery, since: int, changed: frozenset[str]) -> int | None:
-        """Return None: only another query shows whether a result has changed."""
-        return None
-
     async def query(self, query: CubeQuery) -> CellSet:
         """Run a query."""
-        query = as_base(self.cube).with_timeout(query)
+        query = self.cube.with_timeout(query)
         started = time.perf_counter()
         deadline_s = loop_time_s() + query.timeout_s
         ask = partial(self._ask, self.cube.query, query, deadline_s)
@@ -148,11 +150,11 @@ class SideBySide(FrameworkCube):
 
     def query_sync(self, query: CubeQuery) -> CellSet:
         """Run a query and block this thread until then."""
-        return as_base(self.cube).run_from_thread(self.query(query))
+        return self.cube.run_from_thread(self.query(query))
 
     async def explain(self, query: CubeQuery) -> dict[str, object]:
         """Return how each branch is executed."""
-        query = as_base(self.cube).with_timeout(query)
+        query = self.cube.with_timeout(query)
         ask = partial(self._ask, self.cube.explain, query, loop_time_s() + query.timeout_s)
         await self._prepare(query)
         found: dict[str, Any] = {part.branch: await ask(part) for part in self._split(query) or [_probe_master(query)]}
@@ -167,40 +169,69 @@ class SideBySide(FrameworkCube):
             **{key: sum(part[key] for part in parts) for key in ("bytes", "elapsed_ms")},
         }
 
-    def check_drillthrough(self, cell: Drillthrough, known: Sequence[QueryProblem] = ()) -> tuple[QueryProblem, ...]:
+    def check_drillthrough(
+        self, drillthrough: Drillthrough, known: Sequence[QueryProblem] = ()
+    ) -> tuple[QueryProblem, ...]:
         """Return the errors in a drillthrough, including those in `known`."""
         try:
-            return self.cube.check_drillthrough(self._narrow_cell(cell), known)
+            return self.cube.check_drillthrough(self._narrow_cell(drillthrough), known)
         except QueryError as error:
             return (*known, *error.problems)
 
-    async def drillthrough(self, cell: Drillthrough) -> RowSet:
+    async def drillthrough(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows that a cell counts in its branch."""
-        await self._catch_up(cell.query)
-        return await self.cube.drillthrough(self._narrow_cell(cell))
+        await self.catch_up(drillthrough.query)
+        return await self.cube.drillthrough(self._narrow_cell(drillthrough))
 
-    def drillthrough_sync(self, cell: Drillthrough) -> RowSet:
+    def drillthrough_sync(self, drillthrough: Drillthrough) -> RowSet:
         """Return the rows like `drillthrough`, and block this thread until then."""
-        return self.cube.drillthrough_sync(self._narrow_cell(cell))
+        return self.cube.drillthrough_sync(self._narrow_cell(drillthrough))
+
+    @override
+    def listen(self) -> CommitListener:
+        return self.cube.listen()
+
+    @override
+    def discovery(self) -> dict[str, object]:
+        return self.cube.discovery()
+
+    @override
+    def readable(self, part: ReadablePart) -> SideBySide:
+        return replace(self, cube=self.cube.readable(part))
 
     @property
-    def _af_base_cube(self) -> BaseCube:
-        base = as_base(self.cube)
-        return BaseCube(
-            is_part=base.is_part,
-            read_condition=lambda: "",  # it is a part of the fingerprint
-            find_dates=lambda: None,  # the latest day with data may differ between branches
-            find_rows_max=lambda: self.rows_max,
-            with_timeout=base.with_timeout,
-            has_same_rows=lambda query, old, new: False,
-            catch_up=self._catch_up,
-            list_branches=self._list_branches,
-            open_batch=lambda queries: None,
-            run_from_thread=base.run_from_thread,
-        )
+    @override
+    def is_part(self) -> bool:
+        return self.cube.is_part
 
-    def _list_branches(self) -> list[str]:
-        return self.list_branches()[1:]
+    @property
+    @override
+    def dates(self) -> None:
+        return None  # the latest day with data may differ between branches
+
+    @override
+    def read_condition(self) -> str:
+        return ""  # it is a part of the fingerprint
+
+    @override
+    def find_rows_max(self) -> int:
+        return self.rows_max
+
+    @override
+    def with_timeout(self, query: CubeQuery) -> CubeQuery:
+        return self.cube.with_timeout(query)
+
+    @override
+    def has_same_rows(self, query: CubeQuery, old: Mapping[str, int], new: Mapping[str, int]) -> bool:
+        return False
+
+    @override
+    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+        return self.cube.run_from_thread(work)
+
+    @override
+    def list_branches(self) -> list[str]:
+        return self._list_members()[1:]
 
     def _list_warnings(self, query: CubeQuery | None = None) -> tuple[ResultWarning, ...]:
         """Return a warning if other nodes have branches that belong into a result, and the cube lacks them."""
@@ -208,7 +239,7 @@ class SideBySide(FrameworkCube):
         if copies is None or not self.closed.may_list:
             return ()
         lacking = sorted(
-            name for name in {*copies.list_known_branches()} - {*self.list_branches()} if name not in self.closed.names
+            name for name in {*copies.list_known_branches()} - {*self._list_members()} if name not in self.closed.names
         )
         if query is not None and lacking:
             wanted = query.filters.get(BRANCH_LEVEL, NotIn(()))
@@ -236,16 +267,16 @@ class SideBySide(FrameworkCube):
             min_version=least | pick_versions(query.min_version, part.branch),
         )
 
-    async def _catch_up(self, query: CubeQuery) -> None:
+    async def catch_up(self, query: CubeQuery) -> None:
         """Wait for the commits that a query must see. The version of a plain node may be that of any branch."""
         least = query.min_version
-        await catch_up(self.cube, query.copy_with(branch=BRANCH_LEVEL, min_version=pick_versions(least, MASTER)))
-        for name in self._list_branches():
-            await catch_up(self.cube, query.copy_with(branch=name, min_version=pick_versions(least, name)))
+        await self.cube.catch_up(query.copy_with(branch=BRANCH_LEVEL, min_version=pick_versions(least, MASTER)))
+        for name in self.list_branches():
+            await self.cube.catch_up(query.copy_with(branch=name, min_version=pick_versions(least, name)))
 
     async def _prepare(self, query: CubeQuery) -> CellSet | None:
         """Wait for the changes that a query must see. For `fresh`, return a result of the nodes that have them."""
-        await self._catch_up(query)
+        await self.catch_up(query)
         await read_ahead(lambda: self.check(query), if_long=is_long(query))
         with self._locating(query):
             return await self.cube.query(replace(_probe_master(query), fresh=True)) if query.fresh else None
@@ -313,7 +344,7 @@ class SideBySide(FrameworkCube):
     def _split(self, query: CubeQuery) -> list[CubeQuery]:
         """Return the query of each branch. The `versions` of a result give the branches that it had."""
         versions = query.version if isinstance(query.version, Mapping) else {}
-        names = select_branches(query, map(read_branch, versions) if versions else self.list_branches())
+        names = select_branches(query, map(read_branch, versions) if versions else self._list_members())
         if len(names) > BRANCHES_MAX:
             raise refuse(FILTER_FIELD, f"a query compares at most {BRANCHES_MAX:,} branches.")
         parts = []
@@ -338,7 +369,7 @@ class SideBySide(FrameworkCube):
 
     def _locate(self, problem: QueryProblem, query: CubeQuery) -> QueryProblem:
         if problem.code == UNKNOWN_BRANCH:
-            problem = replace(problem, near=tuple(name for name in self.list_branches() if name in problem.near))
+            problem = replace(problem, near=tuple(name for name in self._list_members() if name in problem.near))
         return locate_problem(problem, query)
 
 

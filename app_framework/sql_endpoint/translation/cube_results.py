@@ -21,7 +21,7 @@ from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.errors import IncompleteAnswerError
 from app_framework.olap.execution.arrow import arrow_type, to_table
 from app_framework.olap.execution.drillthrough import COLUMNS_MAX, SHARED_KINDS, name_share
-from app_framework.olap.freshness import catch_up, read_state
+from app_framework.olap.freshness import read_state
 from app_framework.olap.planner.cells import indented
 from app_framework.olap.query import Unavailable
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
@@ -164,7 +164,7 @@ class CubeResults:
         try:
             for executed in asked:
                 cube = self._manager.cube(executed.cube)
-                await catch_up(cube, executed.query)
+                await cube.catch_up(executed.query)
                 if (read_state(cube), dict(cube.versions(executed.query))) != (executed.model, executed.versions):
                     return False
         except (ServiceUnavailableError, UserError):  # nodes are missing, or the cube is gone: ask again

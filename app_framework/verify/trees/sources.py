@@ -12,7 +12,6 @@ from app_framework._internal.tabular.datatype import VARCHAR
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.parser import Name
 from app_framework.database.model.amounts import write_tables
-from app_framework.olap.base_cube import as_base
 from app_framework.olap.cube import Cube
 from app_framework.olap.query import CubeQuery
 from app_framework.verify.aggregations import NotVerifiedError
@@ -72,7 +71,7 @@ def _find_local(cube: Cube, base: str, place: str, tree: TreeDefinition) -> Naiv
 
     values = ", ".join(f"CAST({read(text)} AS VARCHAR)" for text in (own, tree.parent, tree.name, tree.sign))
     kind = table.columns[own].type
-    is_part = as_base(cube).is_part
+    is_part = cube.is_part
     members = VARCHAR if tree.name or kind.family == "text" else kind
     select = f"SELECT {values} FROM {quote(name)} WHERE {quote(own)} IS NOT NULL"
     return NaiveTree(place, (path, tree.key, tree.parent), select, kind.numeric, None if is_part else key, members)

@@ -7,7 +7,7 @@ from datetime import date, datetime, timedelta
 import pytest
 
 from app_framework.olap import CubeQuery, Manager
-from app_framework.olap.periods.relative_dates import pin_periods
+from app_framework.olap.periods.cube_periods import pin_periods
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.model.generated_budgets import DAYS, WHOLES, prepare, read_cells
 from tests.examples import sample

@@ -11,7 +11,6 @@ from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.distribution.placement import cube as _placed  # noqa: F401 - it defines a kind of cube
 from app_framework.olap import restricted_cube as _restricted  # noqa: F401
 from app_framework.olap.access.reads import READS
-from app_framework.olap.base_cube import FrameworkCube
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.scenarios import side_by_side as _side_by_side  # noqa: F401
 
@@ -21,11 +20,14 @@ OTHER_METHODS = {
     *("insert", "delete", "accept"),
     # Steps of a read, which only the product calls, on a cube that is restricted already.
     *("prepare", "plan_off_loop", "find_crowd_plan", "reading", "explain_reading", "build_cells", "annotated"),
+    # The state beside the rows, for caches and batches.
+    *("read_condition", "read_lasting_condition", "has_same_rows", "catch_up", "find_own_rows", "find_tables"),
+    *("find_rows_max", "with_timeout", "reads_here", "open_batch", "run_from_thread"),
     *("federated_model", "connect", "list_used_columns"),
 }
 
 
-def list_kinds(base=FrameworkCube):
+def list_kinds(base=Queryable):
     own = [each for each in base.__subclasses__() if each.__module__.startswith("app_framework.")]
     return [kind for each in own for kind in (each, *list_kinds(each))]
 
@@ -47,4 +49,4 @@ def test_the_list_has_only_methods_that_exist():
 
 
 def test_a_node_without_a_copy_has_every_read():
-    assert list_methods(RemoteCube) == READS.keys()
+    assert list_methods(RemoteCube) - OTHER_METHODS == READS.keys()

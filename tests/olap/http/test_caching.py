@@ -148,7 +148,7 @@ def test_a_response_without_some_nodes_is_not_cached(
 
         with monkeypatch.context() as away:
             away.setattr(cube, "query", partial)
-            away.setattr(cube, "_query_in_bulk", partial)
+            away.setattr(cube, "query_in_bulk", partial)
             part = ask()
         assert len(context[AnswerCache]) == 0
         assert ask() != part

@@ -20,8 +20,8 @@ from app_framework.client import arrow_cells
 from app_framework.client.errors import AnswerWarning
 from app_framework.errors import UserError
 from app_framework.mcp.tools import TOOLS
+from app_framework.olap.completeness import list_result_warnings
 from app_framework.olap.execution.arrow import cell_pieces
-from app_framework.olap.freshness import list_result_warnings
 from app_framework.olap.http import routes
 from tests.olap.matrix.questions import BY_COUNTRY, FIELDS, FILTERS, NOWHERE
 

@@ -123,7 +123,7 @@ def test_every_class_of_cube_has_a_kind():
         each for each in package.rglob("[!_]*.py") if each.parent.name not in ("http", "notebook")
     ]  # other `Cube`s
     classes = [each for file in files for each in pattern.findall(file.read_text(encoding="utf-8"))]
-    found = {*(abstract := {"FrameworkCube", "CubeReader", "CellEngine"})}
+    found = {*(abstract := {"Queryable", "CubeReader", "CellEngine"})}
     while new := {name for name, bases in classes if not found.isdisjoint(bases.split(", "))} - found:
         found |= new
     assert found - abstract == {name for kind in KINDS.values() for name in kind.classes}
@@ -133,9 +133,14 @@ WITHOUT_ROWS = r"""(?x)
     .*(branch|discovery|unrestricted).* | .*(explain|verify) | GET\ /cubes(/{cube}(/rules)?)?
     | MCP\ (list_cubes|describe_cube)
     | Manager\.(check|check_drillthrough|listen|readable|tables|untouched|versions)
+    | Manager\.(read_.*condition|find_.*|has_same_rows|catch_up|with_timeout|reads_here|run_from_thread)
     | AsyncCube\.(measures|levels|insert|delete)
 """
-SAME_AS = {"WS /cubes/{cube}/stream": "AsyncCube.follow", "AsyncCube.ask": "AsyncCube.query_xlsx"}
+SAME_AS = {
+    "WS /cubes/{cube}/stream": "AsyncCube.follow",
+    "AsyncCube.ask": "AsyncCube.query_xlsx",
+    "Manager.query_in_bulk": "AsyncCube.query",
+}
 
 
 @pytest.mark.slow
