@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
-from app_framework._internal.files.disk import find_state_folder, replace_file
+from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system.files import rename_over
+from app_framework._internal.system.user_folders import find_user_folder
 from app_framework.boot import bean, configuration
 from app_framework.database import Database
 from app_framework.files.source_file import is_remote
@@ -219,5 +220,5 @@ def describe_earlier_work(state: OpenedState, model: StoredModel) -> str:
 def _locate_files(names: list[str]) -> tuple[Path, Path]:
     """Return the files with the views and with the corrections for some sorted names."""
     key = sha256(repr(names).encode()).hexdigest()[:32]
-    folder = find_state_folder() / "views"
+    folder = find_user_folder("state") / "views"
     return folder / f"{key}.json", folder / f"{key}.model.json"

@@ -6,7 +6,6 @@ They are in `$XDG_CONFIG_HOME/app-framework/logins.json`, which only its owner c
 from __future__ import annotations
 
 import json
-import os
 import secrets
 import ssl
 import time
@@ -23,6 +22,7 @@ from urllib.parse import urlencode
 import httpx
 
 from app_framework._internal.system.authorities import LazyWebContext, describe_certificate_error
+from app_framework._internal.system.user_folders import find_user_folder
 from app_framework.client.address import is_same_node
 from app_framework.client.errors import UnreachableError, problem_error
 from app_framework.client.failover import error_of
@@ -114,8 +114,7 @@ def _send(
 
 
 def _file() -> Path:
-    base = os.environ.get("XDG_CONFIG_HOME") or ""
-    return (Path(base) if Path(base).is_absolute() else Path.home() / ".config") / "app-framework" / "logins.json"
+    return find_user_folder("config") / "logins.json"
 
 
 def _read() -> dict[str, dict[str, Any]]:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from app_framework._internal.system.files import is_own_file
+from app_framework._internal.system.user_folders import find_user_folder
 from app_framework.client.address import Address, is_same_node
 from app_framework.errors import UserError
 
@@ -95,9 +96,7 @@ class TopologyCache:
     @classmethod
     def of_user(cls, folder: str = "clusters") -> TopologyCache:
         """Return the cache of the current user."""
-        base = os.environ.get("XDG_CACHE_HOME") or ""
-        root = Path(base) if Path(base).is_absolute() else Path.home() / ".cache"
-        return cls(root / "app-framework" / folder)
+        return cls(find_user_folder("cache") / folder)
 
     def find(self, *urls: str, database: str = "") -> NodeTopology | None:
         """Return the newest topology with a node at one of these URLs, or None.

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal
 
 from pydantic import field_validator, model_validator
 
 from app_framework.boot import ConfigProperties, Field
-from app_framework.boot.config.properties import parse_duration
 from app_framework.errors import UserError
 from app_framework.storage.names import check_names
 from app_framework.tables import defaults
@@ -86,18 +84,3 @@ class TablesProperties(ConfigProperties, prefix=""):
     @classmethod
     def _have_names(cls, tables: dict[str, KeyedTableProperties]) -> dict[str, KeyedTableProperties]:
         return check_names(tables, "table")
-
-
-def read_seconds(time: Any) -> float:
-    """Return the seconds of a time to live, which is written like a duration in the configuration.
-
-    Raises:
-        ValueError: it is something else, or negative.
-    """
-    if isinstance(time, str):
-        time = time.replace(" ", "")
-    elif isinstance(time, Decimal):
-        time = float(time)
-    if (seconds := parse_duration(time).total_seconds()) < 0:
-        raise ValueError("is negative")
-    return seconds

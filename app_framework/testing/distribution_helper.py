@@ -28,8 +28,8 @@ from pathlib import Path
 from random import Random
 from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, cast
 
+from app_framework._internal.text.durations import parse_duration
 from app_framework.boot import Application
-from app_framework.boot.config.properties import parse_duration
 from app_framework.cluster.state.links import DISTRUST_S
 from app_framework.cluster.store.sqlite import LocalConsensusStore
 from app_framework.database.engine.engine_pool import SHARED, EnginePool

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from tests.architecture.source_tree import Module, When, is_ours, is_third_party, modules, packages
 
 ROOTS = ("_internal", "errors")
-"""The package and the module that every package may import. Beside `errors`, they import only the standard library."""
+"""The package and the module that every package may import. Of the framework, they import only `errors`."""
 
 LAYERS: tuple[tuple[str, ...], ...] = (
     ROOTS,
@@ -111,12 +111,13 @@ ALONE_MAY_IMPORT = (
     "errors",
     *(f"_internal.{name}" for name in ("concurrency.background", "lazy_exports", "loopback")),
     *(f"_internal.{name}" for name in ("additivity", "problems", "result_warnings")),  # they are as on nodes
-    *(f"_internal.text.{name}" for name in ("format", "json_text", "json_values", "row_json")),
+    *(f"_internal.text.{name}" for name in ("durations", "format", "json_text", "json_values", "row_json")),
     *(f"_internal.{name}" for name in ("arrow_values", "backoff", "foreign_names", "wrong_names")),
     "_internal.concurrency.late_imports",
     "_internal.system",
     "_internal.system.authorities",
     "_internal.system.files",
+    "_internal.system.user_folders",
 )
 """The modules that they may import."""
 

@@ -249,12 +249,6 @@ def replace_file(path: Path, content: bytes, *, is_durable: bool = True) -> None
         sync(path.parent)
 
 
-def find_state_folder() -> Path:
-    """Return the folder in which commands keep what belongs to this user. It may not exist yet."""
-    base = os.environ.get("XDG_STATE_HOME") or ""
-    return (Path(base) if Path(base).is_absolute() else Path.home() / ".local" / "state") / "app-framework"
-
-
 def measure_with_logs(path: Path) -> int:
     """Return the bytes of a database file and of the logs beside it."""
     size = 0

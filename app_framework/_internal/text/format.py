@@ -1,4 +1,4 @@
-"""Formats for numbers, such as ``#,##0.00``, for dates, such as ``%d.%m.%Y``, and for durations, such as ``1.5h``."""
+"""Formats for numbers, such as ``#,##0.00``, and for dates, such as ``%d.%m.%Y``."""
 
 from __future__ import annotations
 
@@ -11,26 +11,6 @@ from decimal import ROUND_HALF_UP, Decimal, localcontext
 
 Format = Callable[[object], str | None]
 """A function that formats a value. It returns None for NaN, infinity, and values of other types."""
-
-
-_DURATION = re.compile(r"\s*(\d+(?:\.\d+)?)\s*(ms|s|m|h|)\s*")
-_UNITS_S = {"ms": 0.001, "s": 1.0, "": 1.0, "m": 60.0, "h": 3600.0}
-
-
-def seconds_of(duration: object) -> float | None:
-    """Return the seconds of a duration in a query, None for anything else.
-
-    >>> seconds_of("2m"), seconds_of(0.5), seconds_of("soon")
-    (120.0, 0.5, None)
-    """
-    if isinstance(duration, int | float | Decimal) and not isinstance(duration, bool):
-        try:
-            return float(duration)
-        except OverflowError:
-            return math.inf
-    found = _DURATION.fullmatch(duration) if isinstance(duration, str) else None
-    return float(found[1]) * _UNITS_S[found[2]] if found else None
-
 
 _UNPADDED = re.compile(r"%%|%-([deHIjmMSUVWy])")
 

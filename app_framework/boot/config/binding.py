@@ -18,17 +18,11 @@ from pydantic.errors import PydanticSchemaGenerationError, PydanticUserError
 from pydantic.fields import FieldInfo
 from pydantic_core import ErrorDetails, InitErrorDetails
 
+from app_framework._internal.text.durations import DURATION_HINT, parse_duration
 from app_framework.boot.config.errors import ConfigProblem
 from app_framework.boot.config.masking import MASK, scrub
 from app_framework.boot.config.nested_defaults import NestedDefaults
-from app_framework.boot.config.properties import (
-    DURATION_HINT,
-    ConfigProperties,
-    Located,
-    kebab,
-    parse_duration,
-    prefix_of,
-)
+from app_framework.boot.config.properties import ConfigProperties, Located, kebab, prefix_of
 from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPath, dotted
 from app_framework.boot.config.shape import Shape, key_of, shape_of_models, unknown_key, written_key
 from app_framework.boot.origin import Origin, describe, locate

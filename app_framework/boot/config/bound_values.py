@@ -13,15 +13,9 @@ from typing import Any
 from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
 from pydantic_core import to_jsonable_python
 
+from app_framework._internal.text.durations import format_duration, parse_duration
 from app_framework.boot.config.masking import MASK
-from app_framework.boot.config.properties import (
-    ConfigProperties,
-    format_duration,
-    kebab,
-    parse_duration,
-    parse_size,
-    prefix_of,
-)
+from app_framework.boot.config.properties import ConfigProperties, kebab, parse_size, prefix_of
 from app_framework.boot.config.property_source import ConfigValue, KeyPath, segments, text_of_bytes
 from app_framework.boot.config.shape import Shape, key_of
 

@@ -13,7 +13,7 @@ from pathlib import PurePath
 
 from pydantic import Secret, SecretBytes, SecretStr
 
-from app_framework.boot.config.properties import format_duration
+from app_framework._internal.text.durations import format_duration
 from app_framework.boot.origin import Origin
 
 KeyPath = tuple[str | int, ...]

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from typing_extensions import override
 
 from app_framework._internal.clock import Clock
-from app_framework.boot.config.properties import parse_duration
+from app_framework._internal.text.durations import parse_duration
 
 _LATE = timedelta(seconds=5)
 """The delay from which a due time was not waited for, but passed by a jump of the clock."""

@@ -114,9 +114,9 @@ def _list_command_words() -> dict[str, dict[str, None] | None]:
 
 def _create_history_file() -> Path:
     """Return a history file that only this user can read, because it may contain data."""
-    from app_framework._internal.files.disk import find_state_folder
+    from app_framework._internal.system.user_folders import find_user_folder
 
-    folder = find_state_folder()
+    folder = find_user_folder("state")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     path = folder / "shell_history"
     path.touch(mode=0o600, exist_ok=True)

@@ -28,7 +28,7 @@ DIFFERENT, NOTHING_COMPARED = 1, 2
 
 
 def _seconds(context: click.Context, option: click.Parameter, text: str) -> float:
-    from app_framework.boot.config.properties import parse_duration
+    from app_framework._internal.text.durations import parse_duration
 
     try:
         return parse_duration(text).total_seconds()

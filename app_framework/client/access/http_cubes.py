@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
-from app_framework._internal.text.format import seconds_of
+from app_framework._internal.text.durations import find_seconds
 from app_framework.client.access.cubes import ARROW, CubeAccess, FollowEvent, choose_media_type
 from app_framework.client.access.http_stream import AnswerStream
 from app_framework.client.access.modes import over_http
@@ -143,7 +143,7 @@ class HttpCubeAccess(CubeAccess):
 
     def _find_time_limit_s(self, query: Document) -> float:
         """Return the seconds to wait for a response: those of the client, or more if the query has more time."""
-        seconds = seconds_of(query.get("timeout"))
+        seconds = find_seconds(query.get("timeout"))
         return max(self._client.timeout_s, seconds + TRAVEL_S) if seconds else self._client.timeout_s
 
 

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Literal
 
-from app_framework._internal.text.format import seconds_of
+from app_framework._internal.text.durations import find_seconds
 from app_framework._internal.text.json_text import parse
 from app_framework.documents.errors import DocumentQueryError
 from app_framework.errors import near_matches
@@ -466,7 +466,7 @@ def _count(place: str, value: object, default: int, most: int) -> int:
 def _seconds(value: object) -> float:
     if value is None:
         return TIMEOUT_S
-    seconds = seconds_of(value)
+    seconds = find_seconds(value)
     if seconds is None or not 0 < seconds <= TIMEOUT_MAX_S:
         raise DocumentQueryError("timeout", "`timeout` is a duration such as 30s or 500ms, and at most 1h")
     return seconds

@@ -11,10 +11,10 @@ from math import isfinite
 from reprlib import repr as shorten
 from typing import Any
 
+from app_framework._internal.text.durations import parse_seconds
 from app_framework.errors import near_matches
 from app_framework.tables.errors import InvalidOperationError
 from app_framework.tables.operations import explain_invalid_key, text_of
-from app_framework.tables.properties import read_seconds
 
 BODY_BYTES_MAX = 2 << 20
 TAGS_MAX = 100
@@ -184,7 +184,7 @@ _READERS: Mapping[str, Callable[[Any], object]] = {
     "expected": text_of,
     "encoding": _read_encoding,
     "tags": _read_tags,
-    "expiresIn": read_seconds,
+    "expiresIn": parse_seconds,
     "expiresAt": _read_moment,
     "expires-in": _read_number,
     "expires-at": _read_number,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from app_framework.boot.config.properties import parse_duration
+from app_framework._internal.text.durations import parse_duration
 from app_framework.testing.virtual_time import EPOCH
 
 

@@ -18,7 +18,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from decimal import Decimal
 from functools import cache
 from itertools import islice
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Generic, Self, TypeVar
@@ -27,7 +26,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError, Wi
 from pydantic.alias_generators import to_camel
 from starlette.requests import Request
 
-from app_framework.boot.config.properties import parse_duration
+from app_framework._internal.text.durations import parse_seconds
 from app_framework.errors import near_matches
 from app_framework.web.content.encoding import dumps, loads, read_body, read_json
 from app_framework.web.content.misplaced_fields import refuse_misplaced_fields
@@ -281,28 +280,9 @@ def _describe_range(node: Mapping[str, Any], name: str, both: str, low: str, hig
     return form.format(*bounds) if bounds else ""
 
 
-def seconds_of(value: object) -> float:
-    """Return a time such as ``500ms``, ``1.5h`` or ``5`` in seconds.
-
-    Raises:
-        ValueError: it is something else.
-    """
-    text: object
-    if isinstance(value, str):
-        text = value.replace(" ", "")
-    elif isinstance(value, Decimal):
-        text = float(value)
-    else:
-        text = value
-    seconds = parse_duration(text).total_seconds()  # type: ignore[arg-type]  # refuses other types
-    if seconds < 0:
-        raise ValueError("is negative")
-    return seconds
-
-
 Seconds = Annotated[
     float,
-    BeforeValidator(seconds_of),
+    BeforeValidator(parse_seconds),
     WithJsonSchema({"type": ["string", "number"], "format": "duration", "examples": ["500ms"]}),
 ]
 """A time in a body, as a text with a unit or a number of seconds."""

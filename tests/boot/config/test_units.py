@@ -8,14 +8,9 @@ import pytest
 from hypothesis import given, strategies as st
 from pydantic import TypeAdapter, ValidationError
 
-from app_framework.boot.config.properties import (
-    DataSize,
-    Duration,
-    SignedDuration,
-    format_duration,
-    parse_duration,
-    parse_size,
-)
+from app_framework._internal.text.durations import format_duration, parse_duration
+from app_framework.boot.config.properties import DataSize, Duration, SignedDuration, parse_size
+from app_framework.olap import CubeQuery
 
 pytestmark = pytest.mark.slow
 
@@ -74,3 +69,8 @@ def test_what_is_no_size_is_refused(text: str) -> None:
     """The message says what one looks like."""
     with pytest.raises(ValueError, match="is not a size such as 512KB"):
         parse_size(text)
+
+
+@pytest.mark.parametrize("text", ["90", "90 s", "1.5m", "1m30s", "PT1M30S"])
+def test_settings_and_queries_read_the_same_durations(text: str) -> None:
+    assert CubeQuery(measures=["sales"], timeout=text).timeout == parse_duration(text).total_seconds() == 90
