@@ -51,7 +51,7 @@ def identify_user(user: Any) -> str:
     """
     if user is None or isinstance(user, NoUser):
         return "nobody"
-    return sha256(ascii(user._account or f"user {user.name}").encode()).hexdigest()[:32]
+    return sha256(ascii(user.account or f"user {user.name}").encode()).hexdigest()[:32]
 
 
 @contextmanager

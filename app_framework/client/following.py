@@ -105,6 +105,7 @@ class AsyncFollowing:
         await anext(self._news, None)
 
     async def next_with_failures(self) -> Answer | Exception | None:
+        """Return the next answer or temporary failure; None after the end."""
         return None if self._is_closed else await self._access.run_in_loop(self._wait(None))
 
     async def _wait_for_answer(self, timeout_s: float | None) -> Answer | None:

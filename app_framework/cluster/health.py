@@ -40,7 +40,7 @@ class ClusterHealth(HealthIndicator):
             details["trouble"] = view.storage_error
         if links := describe_links(view.broken_links):
             details["links"] = links
-        if clocks := view._clocks.describe():
+        if clocks := view.clocks.describe():
             details["clocks"] = clocks
         if self._backend is not None and (errors := self._backend.list_server_errors()):
             details["serverErrors"] = errors

@@ -162,12 +162,12 @@ class EngineStatements:
             if stale := error.columns & used:
                 raise StaleColumnsError(self.engine, stale) from None
         # The changed columns are only among those that a `*` stands for.
-        translated = replace(translated, _read=snapshot.tables.select(used))
+        translated = replace(translated, read_tables=snapshot.tables.select(used))
         return self._run_with_unique_keys(snapshot, translated, until_s, zone)
 
     def _run_with_unique_keys(self, snapshot: Snapshot, query: EngineQuery, until_s: float, zone: str) -> pa.Table:
         """Return the result of a query. The keys of tables that have lost their unique index are counted first."""
-        keys = {table: self._keys[table] for table in snapshot.unproven & query._read.keys()}
+        keys = {table: self._keys[table] for table in snapshot.unproven & query.read_tables.keys()}
         try:
             rows = snapshot.reading.run(replace(query, indexed_keys=keys), max(until_s - time.monotonic(), 0.1), zone)
         except UnprovenKeysError as error:

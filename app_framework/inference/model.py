@@ -60,7 +60,7 @@ class InferredCube:
     time_zone: str = ""
     base: str = ""  # its base table, if the user has chosen another one
     _has_trends: bool = True  # false if none of its dates is the main one
-    _mixed: frozenset[str] = frozenset()  # the expressions of the amounts that have several currencies
+    mixed: frozenset[str] = frozenset()  # the expressions of the amounts that have several currencies
     balances: dict[str, str] = field(default_factory=dict)  # the expression of each inferred closing value, by name
     parts: set[str] = field(default_factory=set)  # the hidden measures from which these are computed
 
@@ -226,7 +226,7 @@ def infer_cube(reader: Reader, base: TableRoles, referred: Sequence[ReferredTabl
         if column_role.column.type.family == "array" and column_role.column.type.element.family == "float":
             builder.add_vector(column_role.column)
     cube.aliases.update({former: [name] for former, name in builder.names.moved.items()})
-    return lead_with_amount(replace(cube, _mixed=frozenset(map(column_text, mixed))))
+    return lead_with_amount(replace(cube, mixed=frozenset(map(column_text, mixed))))
 
 
 def lead_with_amount(cube: InferredCube) -> InferredCube:
@@ -236,7 +236,7 @@ def lead_with_amount(cube: InferredCube) -> InferredCube:
     """
     for name, body in cube.measures.items():
         summed = cube.measures.get(body.get("closing", ""), body).get("sum", cube.balances.get(name))
-        if body.keys() & {"sum", "closing"} and body.get("visible", True) and summed not in cube._mixed:
+        if body.keys() & {"sum", "closing"} and body.get("visible", True) and summed not in cube.mixed:
             return replace(cube, measures={name: body, **cube.measures})
     return cube
 

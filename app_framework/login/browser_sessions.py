@@ -379,7 +379,7 @@ class BrowserSessions(Sessions, Lifecycle):
 
 def _belongs_to(record: SessionRecord, user: Principal) -> bool:
     account = name_account(record.subject) if record.subject else ""
-    return record.name == user.name and user._account == account
+    return record.name == user.name and user.account == account
 
 
 def _parse_cookies(header: bytes) -> Mapping[str, str]:

@@ -43,7 +43,7 @@ class UnauthenticatedError(UserError):
 
     code = "UNAUTHENTICATED"
     field = "Authorization"
-    _tenant = ""  # of a refused viewer, for the audit log
+    tenant = ""  # of a refused viewer, for the audit log
 
     def __init__(self, reason: str, name: str = "", *, needs: str | None = None, door: str = "") -> None:
         self.reason = reason
@@ -66,7 +66,7 @@ class RefusedViewerError(UnauthenticatedError):
 
     def __init__(self, reason: str, viewer: Principal) -> None:
         super().__init__(reason, viewer.name)
-        self._tenant = viewer.tenant
+        self.tenant = viewer.tenant
 
 
 class ForbiddenError(UserError):
@@ -81,7 +81,7 @@ class ForbiddenError(UserError):
 
     code = "FORBIDDEN"
     field = "Authorization"
-    _tenant = ""  # of a refused viewer, for the audit log
+    tenant = ""  # of a refused viewer, for the audit log
 
     def __init__(self, name: str, needs: str, roles: Collection[str], door: str) -> None:
         self.name = name

@@ -54,7 +54,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         self.now_s = 0.0
-        self._real_work = 0
+        self.real_jobs = 0
         super().__init__(self._new_selector())
         self._clock_resolution = 1e-6  # small enough for timers, large enough for floats after a century
 
@@ -65,16 +65,16 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     @contextmanager
     def real_work(self) -> Iterator[None]:
         """Stop the clock while another thread or process works, and wait for it, for example for a query or a file."""
-        self._real_work += 1
+        self.real_jobs += 1
         try:
             yield
         finally:
-            self._real_work -= 1
+            self.real_jobs -= 1
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run a function in a thread. The clock does not advance until it returns."""
         future: asyncio.Future[T] = super().run_in_executor(executor, func, *args)
-        self._real_work += 1
+        self.real_jobs += 1
         future.add_done_callback(self._returned)
         return future
 
@@ -87,15 +87,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return f"<VirtualLoop at {self.now_s:g} s>"
 
     def _returned(self, _: object) -> None:
-        self._real_work -= 1
+        self.real_jobs -= 1
 
     def _new_selector(self) -> selectors.BaseSelector:
         return _JumpingSelector(self)
 
-    def _jump(self, seconds: float) -> None:
+    def jump(self, seconds: float) -> None:
+        """Advance the clock, at least by the smallest step."""
         self.now_s = max(self.now_s + seconds, math.nextafter(self.now_s, math.inf))
 
-    def _stalled(self) -> StalledError:
+    def stalled(self) -> StalledError:
+        """Return the error for a loop whose tasks all wait for nothing that will come."""
         return StalledError(tuple(sorted(task.get_name() for task in asyncio.all_tasks(self))))
 
 
@@ -110,14 +112,14 @@ class _JumpingSelector(selectors.SelectSelector):
         ready = super().select(0)
         if ready or timeout == 0:
             return ready
-        if self._loop._real_work:
+        if self._loop.real_jobs:
             return super().select(STALLED_AFTER_S)
         if timeout is not None:
-            self._loop._jump(timeout)
+            self._loop.jump(timeout)
             return ready
         ready = super().select(STALLED_AFTER_S)
         if not ready:
-            raise self._loop._stalled()
+            raise self._loop.stalled()
         return ready
 
 
@@ -137,18 +139,18 @@ class SimulationLoop(VirtualLoop):
     """
 
     def __init__(self) -> None:
-        self._pausing = False
+        self.pausing = False
         self._tasks_of: dict[str, list[asyncio.Task[Any]]] = {}
         super().__init__()
         self.set_task_factory(self._new_task)
 
     def run_ready(self) -> None:
         """Run everything that can run now. The clock does not advance."""
-        self._pausing = True
+        self.pausing = True
         try:
             self.run_forever()
         finally:
-            self._pausing = False
+            self.pausing = False
 
     def run_once(self) -> None:
         """Run each callback that is due now once, but none that they add."""
@@ -225,12 +227,12 @@ class _TimerSelector(selectors.BaseSelector):
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is not None and timeout <= 0:
             return []
-        if self._loop._pausing:
+        if self._loop.pausing:
             self._loop.stop()
         elif timeout is None:
-            raise self._loop._stalled()
+            raise self._loop.stalled()
         else:
-            self._loop._jump(timeout)
+            self._loop.jump(timeout)
         return []
 
     def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:

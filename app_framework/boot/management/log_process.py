@@ -98,7 +98,7 @@ class LogProcess:
     def __init__(self) -> None:
         self._members: list[LogMember] = []
         self._levels_before: dict[str, int] = {}
-        self._handlers_before: dict[str, tuple[list[logging.Handler], bool]] = {}
+        self.handlers_before: dict[str, tuple[list[logging.Handler], bool]] = {}
 
     @property
     def first(self) -> LogMember | None:
@@ -154,18 +154,18 @@ class LogProcess:
                 continue
             if not aside and (logger.propagate or name in ("", "uvicorn.access")):  # `--no-access-log` stays in force
                 continue
-            self._handlers_before[name] = (aside, logger.propagate)
+            self.handlers_before[name] = (aside, logger.propagate)
             for handler in aside:
                 logger.removeHandler(handler)
             logger.propagate = True
 
     def _give_back(self) -> None:
-        for name, (aside, propagate) in self._handlers_before.items():
+        for name, (aside, propagate) in self.handlers_before.items():
             logger = logging.getLogger(name or None)
             logger.propagate = propagate
             for handler in aside:
                 logger.addHandler(handler)
-        self._handlers_before = {}
+        self.handlers_before = {}
 
 
 def join_logging(member: LogMember) -> LogProcess:
@@ -180,7 +180,7 @@ def list_customised_consoles() -> list[logging.Handler]:
     """Return the console handlers of the root logger that have a class, format or filter of their own."""
     with _lock:
         process = next((own_filter.process for own_filter in _running()), None)
-        handlers = process._handlers_before.get("", ([], True))[0] if process else logging.getLogger().handlers
+        handlers = process.handlers_before.get("", ([], True))[0] if process else logging.getLogger().handlers
         return [handler for handler in handlers if writes_to_console(handler) and is_customised(handler)]
 
 

@@ -37,7 +37,7 @@ def check(selection: Selection, engine: str | None) -> None:
         raise CommandError(described, f"Use one of: {', '.join(known)}" if known else "Configure one there.")
     tables = environment.bind(DatabaseProperties).tables.values()
     sources = {
-        (declared.source.engine, declared.source.merge_across_partitions): declared._types
+        (declared.source.engine, declared.source.merge_across_partitions): declared.declared_types
         for declared in tables
         if declared.source
     }

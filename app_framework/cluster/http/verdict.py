@@ -110,7 +110,7 @@ def _describe_obstacles(view: ClusterView) -> str:
         absent = f"{view.node_id} cannot reach {_joined(others)}. "
     if view.broken_links:
         absent += f"{describe_links(view.broken_links)} "
-    if clocks := view._clocks.describe():
+    if clocks := view.clocks.describe():
         absent += f"{clocks} "
     is_full = not all(why.startswith(STOPPED_VOTER) for why in view.storage_errors.values())
     advice = "Free up disk space there, and it recovers automatically. " if is_full else ""

@@ -197,7 +197,7 @@ class ClusterStatus:
             is_electing=leader_id is None and self.is_electing(quorum),
             storage_errors=storage_errors,
             broken_links=self.links.broken,
-            _clocks=self.compare_clocks(),
+            clocks=self.compare_clocks(),
         )
         return (
             replace(view, advice=_advice(view, registry))

@@ -347,7 +347,7 @@ class _Walk:
         try:
             name = self._resolve(parts)
         except UnresolvedNameError as error:
-            raise replace(self._error(node, error.reason, error.near, error.word), _unresolved=error) from None
+            raise replace(self._error(node, error.reason, error.near, error.word), unresolved=error) from None
         if name.expression is not None:
             self.names |= name.expression.names
             self.size += name.expression.size

@@ -106,13 +106,13 @@ class Restarts:
         numbers = {
             log: number
             for log, number in remove_markers(position)
-            if position[log + MARKER_SUFFIX] <= self._last_ms(log)
+            if position[log + MARKER_SUFFIX] <= self.last_ms(log)
         }
         return self.mark(ChangeVector(numbers | self.find_reused(position)))
 
     def add(self, log: str, *, after: int, now_ms: int) -> Restarts:
         """Return these restarts with a new one."""
-        return self.merge(Restarts(((log, max(now_ms, self._last_ms(log) + 1), after),)))
+        return self.merge(Restarts(((log, max(now_ms, self.last_ms(log) + 1), after),)))
 
     def merge(self, other: Restarts | None) -> Restarts:
         """Return these restarts with those of another replica."""
@@ -133,8 +133,8 @@ class Restarts:
             return []
         forks: dict[str, Fork] = {}
         for log, time_ms, after in sorted(self.entries, key=lambda entry: entry[2]):
-            if log != own and seen[log] > after and known._has_missed(log, time_ms, after):
-                forks.setdefault(log, Fork(log, after, _name_lost_log(log, known._last_ms(log), time_ms)))
+            if log != own and seen[log] > after and known.has_missed(log, time_ms, after):
+                forks.setdefault(log, Fork(log, after, _name_lost_log(log, known.last_ms(log), time_ms)))
         return [*forks.values()]
 
     def mark_doubts(self, known: Restarts, there: ChangeVector) -> ChangeVector:
@@ -160,20 +160,21 @@ class Restarts:
         >>> str(own.supersede(lost, own="A-x1")), lost.supersede(own, own="A-x1") == lost
         ('A-x1/1000/4 A-x1/9001/4', True)
         """
-        last_ms = self._last_ms(own)
-        if not 0 < last_ms < other._last_ms(own):
+        last_ms = self.last_ms(own)
+        if not 0 < last_ms < other.last_ms(own):
             return self
         numbers = (
             after for log, time_ms, after in (*self.entries, *other.entries) if log == own and time_ms >= last_ms
         )
-        return self.add(own, after=min(numbers), now_ms=other._last_ms(own) + 1)
+        return self.add(own, after=min(numbers), now_ms=other.last_ms(own) + 1)
 
-    def _has_missed(self, log: str, time_ms: int, after: int) -> bool:
+    def has_missed(self, log: str, time_ms: int, after: int) -> bool:
         """Return whether a restart came after all of these. Its time may be wrong, so its number counts, too."""
         later = [number for entry_log, at_ms, number in self.entries if entry_log == log and at_ms >= time_ms]
         return len(later) < RESTARTS_MAX and all(after < number for number in later)
 
-    def _last_ms(self, log: str) -> int:
+    def last_ms(self, log: str) -> int:
+        """Return the time of the latest entry of a log; 0 if it has none."""
         return max((time_ms for entry_log, time_ms, _ in self.entries if entry_log == log), default=0)
 
     def __str__(self) -> str:

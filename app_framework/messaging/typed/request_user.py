@@ -29,7 +29,7 @@ def write_user(user: Principal | NoUser | None) -> dict[str, str]:
         "roles": sorted(user.roles),
         "groups": sorted(user.groups),
         "attributes": {name: list(values) for name, values in user.attributes.items()},
-        "account": user._account,
+        "account": user.account,
         "tenant": user.tenant,
         "time_zone": user.time_zone,
     }

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.versions.branches import MASTER
 from app_framework.security.access_rule import AccessRule
-from app_framework.security.access_rules import AccessRules, _is_lower
+from app_framework.security.access_rules import AccessRules, is_lower
 from app_framework.security.unmatched_rules import (
     Kind,
     RuleProblem,
@@ -63,7 +63,7 @@ def _loses_protection(rules: Sequence[AccessRule], moved: AccessRule, method: st
         return False
     present = AccessRules(rules)
     has_groups = not moved.groups or any(groups <= moved.groups for groups in present.list_groups(method, path))
-    return not has_groups or _is_lower(present.needs(method, path), moved.needs)
+    return not has_groups or is_lower(present.needs(method, path), moved.needs)
 
 
 def list_unknown_targets(

@@ -44,8 +44,8 @@ class ExpressionReader:
             # Only the expressions of queries go without some functions.
             return (self._expressions.read_bounded if self.without else self._expressions.read)(text, resolve)
         except ExpressionError as error:
-            code = "UNKNOWN_COLUMN" if isinstance(error._unresolved, UnknownColumnNameError) else "INVALID_EXPRESSION"
-            is_ambiguous = isinstance(error._unresolved, AmbiguousNameError)
+            code = "UNKNOWN_COLUMN" if isinstance(error.unresolved, UnknownColumnNameError) else "INVALID_EXPRESSION"
+            is_ambiguous = isinstance(error.unresolved, AmbiguousNameError)
             # Without a wrong word that could be replaced, the message already names the choices.
             self.add(
                 path, code, str(error), error.near if error.word else (), word=error.word, is_ambiguous=is_ambiguous

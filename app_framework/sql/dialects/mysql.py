@@ -22,7 +22,7 @@ from app_framework.sql.dialects.mysql_statements import Effect, read_effect, rea
 from app_framework.sql.dialects.sqlite import READ_ONLY
 from app_framework.sql.errors import TransactionError
 from app_framework.sql.interruption import KILL, connect_aside
-from app_framework.sql.savepoints import _USERS
+from app_framework.sql.savepoints import SESSIONS_KEY
 
 _logger = getLogger("app_framework.sql.mysql")  # the name that users configure
 
@@ -61,7 +61,7 @@ def guard_transactions(engine: Engine, section: str) -> None:
         if (connection.info.get(ROLLED_BACK_BY) or writes.ended_by) and _ROLLBACK_TO.match(statement):
             return "DO 0", values  # the savepoint is gone, and an error about that would hide the cause
         refuse_rolled_back(connection, section)
-        if vars(connection).get(_USERS):  # migrations, for example, cannot avoid such commits
+        if vars(connection).get(SESSIONS_KEY):  # migrations, for example, cannot avoid such commits
             writes.admit(connection, statement)
         return statement, values
 
@@ -222,7 +222,7 @@ def _has_ended(connection: Connection, error: BaseException) -> bool:
                 if cursor.fetchall()[0][0]:
                     return True
         # A procedure, for example, may have rolled back before its error.
-        return bool(was_open and vars(connection).get(_USERS)) and not _is_open(connection)
+        return bool(was_open and vars(connection).get(SESSIONS_KEY)) and not _is_open(connection)
     except connection.dialect.loaded_dbapi.Error:
         return True
 

@@ -39,7 +39,7 @@ from app_framework.sql.errors import (
     describe_own_lock,
 )
 from app_framework.sql.own_locks import OWN_LOCK_WAIT_S
-from app_framework.sql.savepoints import _USERS, COMMENTS
+from app_framework.sql.savepoints import COMMENTS, SESSIONS_KEY
 from app_framework.sql.transactions import current_owners, may_write, note_commit, note_conflict
 from app_framework.sql.waiting import spare_thread
 
@@ -230,7 +230,7 @@ class SqliteFile:
         is_savepoint = _SAVEPOINT.match(statement) is not None
         is_first_write = not use.has_written and not is_savepoint and not READS.match(statement)
         if is_first_write:
-            use.is_injected = bool(vars(connection).get(_USERS))
+            use.is_injected = bool(vars(connection).get(SESSIONS_KEY))
             self._wait_for_other_session(use, is_async=connection.dialect.is_async)
         while True:
             with self._mutex:

@@ -105,7 +105,7 @@ class CubeLogin:
             else:
                 found = await self._check_password(authorization, user, await client.ask_for_password())
         except (UnauthenticatedError, ForbiddenError) as error:
-            log_session("refused login", error.name, client.source, "sql", tenant=error._tenant)
+            log_session("refused login", error.name, client.source, "sql", tenant=error.tenant)
             if isinstance(error, UnauthenticatedError):
                 hint = "A token is accepted as the password of any user."
                 if self._method == "scram-sha-256":

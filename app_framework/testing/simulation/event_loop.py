@@ -104,7 +104,7 @@ class ProcessLoop(SimulationLoop):
 
     def wait_for_real(self, future: asyncio.Future[Any]) -> None:
         """Keep the clock from jumping until the work of another thread or process is done."""
-        self._real_work += 1
+        self.real_jobs += 1
         future.add_done_callback(self._returned)
 
     def expect_outside(self, seconds: float) -> None:
@@ -180,12 +180,12 @@ class ProcessLoop(SimulationLoop):
             heappop(timers)
         if timers and timers[0][0] <= self.now_s:
             return
-        if self._pausing:
+        if self.pausing:
             self.stop()
         elif not timers:
             if not self.has_outside or not self._wait_really(STALLED_AFTER_S):
-                raise self._stalled()
-        elif self._real_work:
+                raise self.stalled()
+        elif self.real_jobs:
             self._wait_really(STALLED_AFTER_S)
         elif self.has_outside and (timeout_s := self._remaining_wait_s()) > 0:
             if not self._wait_really(seconds := min(timeout_s, timers[0][0] - self.now_s)):

@@ -55,7 +55,7 @@ class RequestAudit:
         if (error := context.wrong_password) is not None:
             source = _get_client_address(scope)
             self._audit.refused(
-                error.name, source, method, shown_path(scope), int(status), error.reason, tenant=error._tenant
+                error.name, source, method, shown_path(scope), int(status), error.reason, tenant=error.tenant
             )
 
     def _administers(self, method: str, path: str, context: RequestContext) -> bool:
@@ -74,7 +74,7 @@ def _get_tenant(context: RequestContext) -> str:
     """Return the tenant of a viewer, also of one who was not admitted."""
     if context.principal is not None:
         return context.principal.tenant
-    return context.error._tenant if isinstance(context.error, UnauthenticatedError | ForbiddenError) else ""
+    return context.error.tenant if isinstance(context.error, UnauthenticatedError | ForbiddenError) else ""
 
 
 def _get_refusal_reason(context: RequestContext) -> str:

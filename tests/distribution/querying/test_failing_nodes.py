@@ -277,7 +277,7 @@ def test_a_query_node_that_stood_still_itself_loses_nobody(
     """Under SIGSTOP, or while its loop was busy, it heard nothing; that says nothing of others."""
     distribution.hold(a)
     running = world.begin(["revenue.sum"])
-    distribution._loop._jump(distribution.limits.suspect_s * 3)
+    distribution._loop.jump(distribution.limits.suspect_s * 3)
     distribution.run_ready()
     distribution.release(a)
     assert running.result().value == 15

@@ -276,7 +276,7 @@ def run_round_trip(
     row = {f"c_{name}": each.value for name, each in changes.items() if each.before(name) and each.value is not ...}
     for system in SYSTEMS:
         call(system, before, "upgrade")
-        assert call(system, before, "_check") == []
+        assert call(system, before, "compare_models") == []
         with engines[system].begin() as connection:
             connection.execute(before.tables[f"{prefix}countries"].insert(), {"id": 1})
             connection.execute(before.tables[f"{prefix}customers"].insert(), {"id": 1, **row})
@@ -294,7 +294,7 @@ def run_round_trip(
     for system in SYSTEMS:
         assert "CREATE TABLE" in call(system, after, "statements")
         call(system, after, "upgrade")
-        assert call(system, after, "_check") == []
+        assert call(system, after, "compare_models") == []
         found = read(system, after)
         for name, each in changes.items():
             if each.after(name) and (expected := each.value if each.becomes is ... else each.becomes) is not None:
@@ -310,7 +310,7 @@ def run_round_trip(
         call(system, after, "downgrade", "-1")
     max(folder.glob("*_second.py")).unlink()
     for system in SYSTEMS:
-        assert call(system, before, "_check") == []
+        assert call(system, before, "compare_models") == []
         found = read(system, before)
         for name, each in changes.items():
             if each.before(name) and each.after(name) and each.value not in (None, ...):

@@ -67,7 +67,7 @@ class Project:
         """Write a migration, run it, check the result, and return its code."""
         code: str = self.call("create", "change", models=models).read_text()
         self.call("upgrade")
-        assert self.call("_check", models=models) == []
+        assert self.call("compare_models", models=models) == []
         return code
 
 
@@ -250,7 +250,7 @@ def test_the_printed_statements_migrate_sqlite(lite: Project, tmp_path: Path) ->
 def test_a_required_column_without_a_default_is_announced(each: Project) -> None:
     each.follow(things())
     each.sql("INSERT INTO things VALUES (1)")
-    path, warnings = each.call("_draft", "more", models=things(sa.Column("a", sa.Integer, nullable=False)))
+    path, warnings = each.call("draft", "more", models=things(sa.Column("a", sa.Integer, nullable=False)))
     assert "things.a is NOT NULL and has no default" in warnings[0]
     with pytest.raises(MigrationError, match=r"(?i)null"):
         each.call("upgrade")
@@ -273,7 +273,7 @@ def test_a_constraint_keeps_its_name_through_a_rename_on_both_databases(lite: Pr
 
 def test_sqlite_notes_a_change_that_only_postgresql_needs(lite: Project) -> None:
     lite.follow(things(sa.Column("a", sa.Enum("a", name="letter"))))
-    notes = lite.call("_check", models=things(sa.Column("a", sa.Enum("a", "b", name="letter"))))
+    notes = lite.call("compare_models", models=things(sa.Column("a", sa.Enum("a", "b", name="letter"))))
     assert notes == ["On PostgreSQL, they would differ: modify type things.a. Run `af migrate new TEXT`."]
 
 
@@ -309,7 +309,7 @@ def test_partitions_and_other_schemas_are_left_alone(pg: Project) -> None:
     )
     assert "op." not in pg.follow(models)
     models.remove(models.tables["shop.parts"])
-    assert pg.call("_draft", "less", models=models)[1] == [
+    assert pg.call("draft", "less", models=models)[1] == [
         "This migration drops the table shop.parts with all its data."
     ]
 
@@ -391,7 +391,7 @@ def test_an_own_environment_still_runs_and_names_its_drops(each: Project) -> Non
     )
     each.follow(things(sa.Column("a", sa.Integer)))
     each.sql("INSERT INTO things VALUES (1, 1)")
-    migration, warnings = each.call("_draft", "less", models=things())
+    migration, warnings = each.call("draft", "less", models=things())
     assert "column things.a" in warnings[0]
     with pytest.raises(MigrationError, match="refuse_data_loss"):
         each.call("upgrade")
@@ -429,7 +429,7 @@ def test_migrations_of_autogenerate_still_run(each: Project) -> None:
         each.call("upgrade")
         if models is first:
             each.sql("INSERT INTO things VALUES (1, 'Ada', true, 'x', 'a')")
-    assert each.call("_check", models=second) == []
+    assert each.call("compare_models", models=second) == []
     assert each.sql("SELECT name FROM things WHERE at IS NOT NULL") == [("Ada",)]
 
 
