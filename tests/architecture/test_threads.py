@@ -22,7 +22,7 @@ PLAIN_DAEMONS = {
     "cli/reload/ports.py": "serves an error page",
     "client/background_loop.py": "sends HTTP requests",
     "cluster/event_loop.py": "talks to NATS and SQLite, and is joined by the stop",
-    "database/loading/table_loader.py": "logs",
+    "database/loading/load_log.py": "logs",
     "_internal/text/progress.py": "prints",
     "testing/nodes/real_nodes.py": "sends an HTTP request",
 }

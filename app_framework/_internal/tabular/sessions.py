@@ -17,7 +17,7 @@ class Session(Protocol):
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> None:
         """Run a statement without a result."""
 
-    def rows(self, sql: str, parameters: Sequence[object] = ()) -> list[Row]:
+    def rows(self, sql: str, parameters: Sequence[object] = (), rows_max: int | None = None) -> list[Row]:
         """Return all rows of a query."""
 
     def count(self, sql: str, parameters: Sequence[object] = ()) -> int:
@@ -25,6 +25,12 @@ class Session(Protocol):
 
     def describe(self, sql: str) -> tuple[Column, ...]:
         """Return the columns that a query would have, without running it."""
+
+    def parse(self, sql: str) -> dict[str, object]:
+        """Return the syntax tree of a SELECT."""
+
+    def render(self, tree: dict[str, object]) -> str:
+        """Return the text of a syntax tree."""
 
     def lazy_rows(self, sql: str) -> ArrowStream:
         """Return the rows of a query as a stream for another engine."""

@@ -13,7 +13,7 @@ from app_framework.database.commits.row_checks import check_stored_rows
 from app_framework.database.errors import ModelProblem
 from app_framework.database.model.equality import have_order
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table, TableSchema
-from app_framework.database.versions.upgrades import PROVED_KEYS
+from app_framework.database.versions.version import PROVED_KEYS
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:

@@ -90,7 +90,7 @@ class LakeFeed(TableFeed):
         if not is_new and (self._files is not None or not can_add):
             return
         types = {name: column.type for name, column in self._database.tables[self.table].columns.items()}
-        with closing(self._database.open_file_reader().engine.cursor()) as cursor:
+        with closing(self._database.open_file_engine().cursor()) as cursor:
             push_down_condition(cursor, self.table, self._source, snapshot, types)
         with library_errors(self._source):
             listed = snapshot.list_files() if can_add else {}
@@ -112,7 +112,7 @@ class LakeFeed(TableFeed):
         table = self._database.tables[self.table].of_source
         held = {name: column.type for name, column in table.columns.items()}
         with (
-            closing(self._database.open_file_reader().engine.cursor()) as cursor,
+            closing(self._database.open_file_engine().cursor()) as cursor,
             streaming(cursor, self._source, snapshot, added) as rows,
         ):
             query = convert_columns(cursor, rows, held)

@@ -1,4 +1,4 @@
 """Loads the declared tables from their sources when a database opens.
 
-Start reading at `table_loader.py`.
+Start reading at `start.py`, then `table_loader.py` and `source_following.py`.
 """

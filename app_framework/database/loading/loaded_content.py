@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.loading.conversions import write_cast, write_loss
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.history import rows_at, tables_with_history
@@ -46,13 +47,13 @@ class Content:
         return bool(self.other_files) and not self.digest
 
     @classmethod
-    def of(cls, cursor: Cursor, rows: str) -> Content:
+    def of(cls, cursor: Session, rows: str) -> Content:
         """Return the digest of the rows of a table or a query."""
         types = _read_types(cursor, rows)
         count = cursor.count(f"SELECT count(*) FROM {rows}")
         return cls({name: kind.sql for name, kind in types.items()}, count, _hash_rows(cursor, rows, types, count))
 
-    def matches(self, cursor: Cursor, rows: str) -> bool:
+    def matches(self, cursor: Session, rows: str) -> bool:
         """Return whether some rows have the same columns and values, also if their types are other ones now."""
         found = _read_types(cursor, rows)
         if found.keys() != self.columns.keys() or cursor.count(f"SELECT count(*) FROM {rows}") != self.count:
@@ -103,7 +104,7 @@ class LoadedContents:
             columns = {new if name == old else name: kind for name, kind in content.columns.items()}
             self.record(table, replace(content, columns=columns, other_files=""))
 
-    def matches(self, table: str, rows: str, cursor: Cursor) -> bool:
+    def matches(self, table: str, rows: str, cursor: Session) -> bool:
         """Return whether the last load of a table had some rows, which another session may read."""
         load = RowOrigins(self._cursor, self._receipts).find_load(table)
         if load is None:
@@ -121,11 +122,11 @@ class LoadedContents:
         return Content.of(self._cursor, loaded).matches(cursor, rows)
 
 
-def _read_types(cursor: Cursor, rows: str) -> dict[str, DataType]:
+def _read_types(cursor: Session, rows: str) -> dict[str, DataType]:
     return {column.name: column.type for column in cursor.describe(f"FROM {rows}")}
 
 
-def _hash_rows(cursor: Cursor, rows: str, types: Mapping[str, DataType], count: int) -> str:
+def _hash_rows(cursor: Session, rows: str, types: Mapping[str, DataType], count: int) -> str:
     if count * len(types) <= PORTABLE_VALUES_MAX:
         texts = ", ".join(f"CAST({quote(name)} AS VARCHAR)" for name in types)
         row_hash = f"md5_number_lower(CAST([{texts}] AS VARCHAR))"

@@ -15,6 +15,7 @@ from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.loading.source_comparison import select_as_declared
 from app_framework.database.loading.source_rows import list_condition_columns
 from app_framework.database.loading.written_values import write_option
@@ -28,7 +29,7 @@ from app_framework.files.renamed_columns import list_renames
 from app_framework.files.source_file import SourceFile
 
 if TYPE_CHECKING:
-    from app_framework.database.engine.duckdb import Cursor
+    pass
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 
@@ -45,7 +46,7 @@ class SourceDoubts:
         self._is_new = is_new
         self._loaded: dict[str, Sequence[FileDoubt]] = {}  # by table
 
-    def check(self, table: Table, doubts: Sequence[FileDoubt], cursor: Cursor, rows: str) -> list[LoadWarning]:
+    def check(self, table: Table, doubts: Sequence[FileDoubt], cursor: Session, rows: str) -> list[LoadWarning]:
         """Refuse the load of some `rows`, or return the questions about them for the table's listener, which asks them.
 
         Raises:
@@ -64,7 +65,7 @@ class SourceDoubts:
         return _list_questions(of_rows)
 
     def check_copies(
-        self, table: Table, find_copies: Callable[[], Sequence[Sequence[SourceFile]]], cursor: Cursor, rows: str
+        self, table: Table, find_copies: Callable[[], Sequence[Sequence[SourceFile]]], cursor: Session, rows: str
     ) -> None:
         """Refuse files with the same rows. A listener compares the loaded rows itself, and finds overlaps, too.
 
@@ -92,7 +93,7 @@ class SourceDoubts:
                 files = join_names(file.name for file in group)
                 raise FileDoubt("same-rows", reason, (choice,), "Remove all but one", file=files).to_error()
 
-    def check_totals(self, table: Table, files: Sequence[SourceFile], cursor: Cursor, rows: str) -> None:
+    def check_totals(self, table: Table, files: Sequence[SourceFile], cursor: Session, rows: str) -> None:
         """Refuse small JSON and Parquet files with a total among their `rows`. A listener looks for totals itself.
 
         Raises:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.datatype import VARCHAR, DataType
 from app_framework._internal.tabular.quoting import quote
+from app_framework._internal.tabular.sessions import Session
 from app_framework.database.errors import ExpressionError
 from app_framework.database.expressions.parser import Expression, ExpressionParser, Name, UnresolvedNameError
 from app_framework.database.lakes.predicates import derive_predicate
@@ -49,7 +50,7 @@ def read_files(
     table: Table,
     types: Mapping[str, DataType],
     files: Sequence[SourceFile],
-) -> Iterator[tuple[Cursor, str]]:
+) -> Iterator[tuple[Session, str]]:
     """Yield the query for the rows of a table's files with a session of its own, without loading them."""
     source = table.source
     assert source is not None
@@ -116,7 +117,7 @@ def count_bytes(files: Sequence[SourceFile]) -> int:
     return sum(file.path.stat().st_size for file in files if file.remote is None)
 
 
-def write_condition(cursor: Cursor, table: str, where: str, select: str, renamed: RenamedColumns | None = None) -> str:
+def write_condition(cursor: Session, table: str, where: str, select: str, renamed: RenamedColumns | None = None) -> str:
     """Return the SQL for the `where` of a source over the columns of a query. `renamed` ones have all their names.
 
     Raises:
@@ -125,14 +126,14 @@ def write_condition(cursor: Cursor, table: str, where: str, select: str, renamed
     return _read_condition(cursor, table, where, select, renamed).sql
 
 
-def list_condition_columns(cursor: Cursor, table: Table, select: str) -> list[str]:
+def list_condition_columns(cursor: Session, table: Table, select: str) -> list[str]:
     """Return the columns of a query that the `where` of a table's source reads."""
     if table.source is None or not table.source.where:
         return []
     return [*map(str, _read_condition(cursor, table.name, table.source.where, select, table.renamed_columns).names)]
 
 
-def _read_condition(cursor: Cursor, table: str, where: str, select: str, renamed: RenamedColumns | None) -> Expression:
+def _read_condition(cursor: Session, table: str, where: str, select: str, renamed: RenamedColumns | None) -> Expression:
     columns = {column.name: column for column in cursor.describe(select)}
     folded = {name.casefold(): column for name, column in columns.items()}
     renamed = renamed or {}
@@ -179,7 +180,7 @@ def add_former_names(table: Table, types: Mapping[str, DataType]) -> Mapping[str
     return {old: types[new] for new, old in list_renames(table.renamed_columns) if new in types} | dict(types)
 
 
-def rename_source_columns(table: Table, select: str, cursor: Cursor) -> str:
+def rename_source_columns(table: Table, select: str, cursor: Session) -> str:
     """Return a query with the new names of those renamed columns that the source has only under their old ones."""
     if not table.renamed_columns:
         return select
@@ -192,7 +193,7 @@ def rename_source_columns(table: Table, select: str, cursor: Cursor) -> str:
     return f"SELECT * RENAME ({renames}) FROM ({select})" if renames else select
 
 
-def trim_source_columns(table: Table, select: str, cursor: Cursor) -> str:
+def trim_source_columns(table: Table, select: str, cursor: Session) -> str:
     """Return a query without the spaces around the texts of the columns with `trim`. Other values have none."""
     if table.source is None or not table.source.trimmed_columns:
         return select

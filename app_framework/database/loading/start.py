@@ -15,15 +15,17 @@ from app_framework.database.commits.integrity import ReferenceCheck, check_rows,
 from app_framework.database.commits.row_checks import check_branch_rows
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.loading.declared_checks import add_checks
+from app_framework.database.loading.load_outcome import LoadOutcome
 from app_framework.database.loading.load_stamps import UnreachedSource, forget_used_discards
 from app_framework.database.loading.start_plan import RefusedStartError, StartPlan
+from app_framework.database.loading.stored_tables import StoredTables
 from app_framework.database.loading.table_loader import TableLoader
 from app_framework.database.loading.widening import Widening, check_widenings
 from app_framework.database.model.schema import Reference, Table, TableSchema
 from app_framework.database.model.source import Source
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.database.versions.upgrades import FORMAT, migrate, read_format, undo_last_migration
-from app_framework.database.versions.version import Branch, Ledger
+from app_framework.database.versions.version import Branch, Ledger, milliseconds
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Engine
@@ -65,43 +67,44 @@ def start_tables(
 ) -> Start:
     """Undo an unconfirmed start, and make the stored tables fit the declared ones. See `Database.open`."""
     with closing(engine.cursor()) as cursor:
-        reports = []
+        outcome = LoadOutcome()
         if not engine.is_new:
             with cursor.transaction():
                 if migrate(cursor, engine.path) == FORMAT - 1:
                     Savepoint(cursor).note_upgrade()
                 if Savepoint(cursor).roll_back(Ledger(cursor, clock)):
-                    reports.append("the last start did not succeed, so its changes to the tables were undone")
+                    outcome.reports.append("the last start did not succeed, so its changes to the tables were undone")
                 forget_used_discards(cursor, given_up)
-        loader = TableLoader(
-            engine, cursor, clock, fresh=engine.is_new, keep=keep, postponed=postponed, given_up=given_up
-        )
+        stored = StoredTables(cursor, clock, outcome.plan, is_new=engine.is_new, postponed=postponed, given_up=given_up)
+        loader = TableLoader(engine, stored, outcome, keep=keep, now_ms=milliseconds(clock))
         with closing(loader), cursor.transaction():
+            stored.upgrade()
             loader.rename_tables(tables)
-            stored = loader.find_stored()
+            found_version = stored.ledger.version()
+            written = {*stored.values.written}
             loaded = loader.load(tables)
-            warnings = [] if loader.problems else loader.settle_undeclared(tables)
-            if losses := loader.values.list_problems():  # other checks would find what follows from these
-                raise RefusedStartError([*loader.problems, *losses], loader.plan)
+            warnings = [] if outcome.problems else loader.settle_undeclared(tables)
+            if losses := stored.values.list_problems():  # other checks would find what follows from these
+                raise RefusedStartError([*outcome.problems, *losses], outcome.plan)
             loaded, check_problems = add_checks(engine, loaded, tables)
             check = ReferenceCheck(loaded, [table.name for table in tables])
             checked = check.read(references)
-            problems = [*loader.problems, *check_problems, *check.problems]
+            problems = [*outcome.problems, *check_problems, *check.problems]
             is_stored = not (engine.is_new or problems)
             # The history of a table still satisfies the old rules after a reload.
             proved = renew_proofs(cursor, loaded, checked, loaded.keys()) if is_stored else set()
-            unproved = (loader.held() & loaded.keys()) - loader.empty - (proved & loader.unchanged)
+            unproved = (loader.held() & loaded.keys()) - outcome.empty - (proved & loader.unchanged)
             problems += check_rows(cursor, {name: loaded[name] for name in unproved}, tables, check.references)
             if problems:
-                raise RefusedStartError(problems, loader.plan)
+                raise RefusedStartError(problems, outcome.plan)
             loader.advance_version()
             if is_stored:
                 changed = {name: table for name, table in loaded.items() if name not in proved}
-                problems += check_widenings(cursor, loader.widenings, loaded, checked)
+                problems += check_widenings(cursor, outcome.widenings, loaded, checked)
                 problems += loader.check_history(HistoryCheck(cursor, changed, tables, check.references))
-                problems += check_branch_rows(cursor, changed, loader.branches().values())
+                problems += check_branch_rows(cursor, changed, stored.ledger.branches().values())
             if problems:
-                raise RefusedStartError(problems, loader.plan)
+                raise RefusedStartError(problems, outcome.plan)
             loader.rollbacks.record_settings(tables)
             versions = loader.finish()
         has_changes = is_stored and Savepoint(cursor).has_changes()
@@ -109,26 +112,26 @@ def start_tables(
             with cursor.transaction():
                 Savepoint(cursor).release()
     if not any(table.is_pending for table in tables):  # otherwise the real start follows
-        loader.values.log_outcome()
+        stored.values.log_outcome()
         for warning in warnings:
             _logger.warning("%s", warning)
-        for name, source in loader.unreached.items():
+        for name, source in outcome.unreached.items():
             _logger.warning("table %s keeps its stored rows, which are marked as behind: %s", name, source.reason)
-    reports += loader.reports
     return Start(
         loaded,
         checked,
         versions,
-        loader.branches(),
-        *stored,
-        loader.widenings,
+        stored.ledger.branches(),
+        found_version,
+        written,
+        outcome.widenings,
         frozenset(table.name for table in tables if not table.has_source),
-        reports,
+        outcome.reports,
         has_changes and provisional,
-        loader.loaded_rows,
+        outcome.loaded_rows,
         {table.name: table.source for table in tables if table.source},
-        loader.plan,
-        loader.unreached,
+        outcome.plan,
+        outcome.unreached,
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 READER = 2
 """The present version of the file reader. In version 1, the engine guessed the formats."""
 
-_TEXT = re.compile(r"(?:(?P<reader>[0-9]+)(?P<state>[:?]))?(?P<files>.*)", re.DOTALL)
+_TEXT = re.compile(r"(?P<reader>[0-9]+)(?P<state>[:?])(?P<files>.*)", re.DOTALL)
 
 UNCONFIRMED = r"^([0-9]+)\?"
 """Matches the beginning of an unconfirmed record in the notation of the engine. With a colon, it is confirmed."""
@@ -18,7 +18,7 @@ UNCONFIRMED = r"^([0-9]+)\?"
 class LoadRecord:
     """The record of one load.
 
-    >>> str(LoadRecord("e3b0", is_confirmed=False)), LoadRecord.parse("e3b0").reader
+    >>> str(LoadRecord("e3b0", is_confirmed=False)), LoadRecord.parse("0:e3b0").reader
     ('2?e3b0', 0)
     """
 
@@ -29,10 +29,10 @@ class LoadRecord:
 
     @classmethod
     def parse(cls, text: str) -> LoadRecord:
-        """Return the record that a database file contains. One without a number is from version 1 of the reader."""
+        """Return the record that a database file contains."""
         found = _TEXT.fullmatch(text)
         assert found is not None
-        return cls(found["files"], int(found["reader"] or 0), found["state"] != "?")
+        return cls(found["files"], int(found["reader"]), found["state"] != "?")
 
     def __str__(self) -> str:
         return f"{self.reader}{':' if self.is_confirmed else '?'}{self.files}"

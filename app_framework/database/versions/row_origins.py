@@ -16,13 +16,12 @@ from app_framework._internal.tabular.quoting import quote
 from app_framework._internal.tabular.version_columns import FROM
 from app_framework.database.model.schema import TableSchema
 from app_framework.database.versions.history import present_rows, rows_at, tables_of, tables_with_history
-from app_framework.database.versions.receipt import WRITTEN_LOG, Receipt, Receipts
+from app_framework.database.versions.receipt import LAST_LOAD, WRITTEN_LOG, Receipt, Receipts
 from app_framework.database.versions.version import META
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-_LOAD = "#reload"
 _MIRROR = "#mirror"
 
 
@@ -37,7 +36,7 @@ class RowOrigins:
         """Return the tables that commits have changed since their last load or copy."""
         if not (candidates := tables_with_history(self._cursor)):
             return candidates
-        loads = {receipt.item: receipt for receipt in self._receipts.of(_LOAD)}
+        loads = {receipt.item: receipt for receipt in self._receipts.of(LAST_LOAD)}
         copied = {table: version for table, (_, version) in self._receipts.list_positions().items()}
         candidates -= self.list_mirrors().keys()
         return frozenset(name for name in candidates if self._is_written(name, loads.get(name), copied.get(name)))
@@ -74,7 +73,7 @@ class RowOrigins:
 
     def find_load(self, table: str) -> tuple[int, int] | None:
         """Return the version and the number of rows of a table's last load; None if it has followed a source since."""
-        load = next((receipt for receipt in self._receipts.of(_LOAD) if receipt.item == table), None)
+        load = next((receipt for receipt in self._receipts.of(LAST_LOAD) if receipt.item == table), None)
         _, copied = self._receipts.list_positions().get(table, ("", 0))
         if load is None:  # a release that recorded no number has loaded it
             return None if copied else (0, self._count_rows_up_to(table, 0))
@@ -88,19 +87,12 @@ class RowOrigins:
 
     def record_load(self, table: str, version: int, count: int) -> None:
         """Record that a table equals its source in a version."""
-        self._receipts.record(Receipt(_LOAD, table, str(version), count, replaces=True), [table], 0)
-
-    def record_earlier_loads(self, tables: Iterable[str]) -> None:
-        """Record the first loads of earlier releases while no commit has touched their tables."""
-        known = tables_with_history(self._cursor) | {receipt.item for receipt in self._receipts.of(_LOAD)}
-        for table in sorted({*tables} - known):
-            if count := self.count_rows(table):
-                self.record_load(table, 0, count)
+        self._receipts.record(Receipt(LAST_LOAD, table, str(version), count, replaces=True), [table], 0)
 
     def record_expiry(self, table: str, count: int) -> None:
         """Record that `keep` has deleted rows, as it would after another load."""
         change = f"UPDATE {META}.receipts SET size = size - ? WHERE source = ? AND item = ?"
-        self._cursor.execute(change, [count, _LOAD, table])
+        self._cursor.execute(change, [count, LAST_LOAD, table])
 
     def begin_mirror(self, table: str, kind: str) -> None:
         """Record that only a source changes a table from now on."""

@@ -27,8 +27,7 @@ from app_framework.database.versions.history import (
     tables_of,
     tables_with_history,
 )
-from app_framework.database.versions.upgrades import PROVED_KEYS, SAVEPOINT
-from app_framework.database.versions.version import META, Ledger
+from app_framework.database.versions.version import META, PROVED_KEYS, SAVEPOINT, Ledger
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -1,27 +1,31 @@
-"""The format of the framework's own tables in a database file.
+"""Converts what earlier releases have stored in a database file, whenever one is opened, also after a restore.
 
-Increase `FORMAT` with every change of these tables, and add a function that migrates files of the previous format.
-`undo_last_migration` must reverse it.
+Increase `FORMAT` with every change of the framework's own tables, and add a function that migrates files of the
+previous format. `undo_last_migration` must reverse it. New kinds of records, which earlier releases ignore, need no
+number: `upgrade_records` adds them.
 """
 
 # ruff: noqa: S608 - names are constants
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import json
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import NewerFormatError
-from app_framework.database.versions.version import META
+from app_framework.database.versions.history import tables_of, tables_with_history
+from app_framework.database.versions.receipt import LAST_LOAD, ROW_WARNINGS, Receipts
+from app_framework.database.versions.row_origins import RowOrigins
+from app_framework.database.versions.version import META, PROVED_KEYS, SAVEPOINT
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
 FORMAT = 3
 NUMBER = f"{META}.format"
-PROVED_KEYS = f"{META}.proved_keys"
-SAVEPOINT = f"{META}.savepoint"
 
 
 def migrate(cursor: Cursor, path: str) -> int:
@@ -47,6 +51,14 @@ def migrate(cursor: Cursor, path: str) -> int:
     return found
 
 
+def upgrade_records(cursor: Cursor) -> None:
+    """Give the records about the stored tables their present form, in the transaction that loads them."""
+    if tables := tables_of(cursor):
+        _number_readers(cursor)
+        _record_first_loads(cursor, tables)
+        _structure_row_warnings(Receipts(cursor))
+
+
 def read_format(cursor: Cursor) -> int:
     """Return the format of a file that stores its number."""
     return cursor.count(f"SELECT version FROM {NUMBER}")
@@ -57,6 +69,31 @@ def undo_last_migration(cursor: Cursor) -> None:
     for table in (PROVED_KEYS, SAVEPOINT):
         cursor.execute(f"DROP TABLE {table}")
     cursor.execute(f"UPDATE {NUMBER} SET version = ?", [FORMAT - 1])
+
+
+def _number_readers(cursor: Cursor) -> None:
+    """Give the records of the first file reader its number; see `LoadRecord`."""
+    has_no_number = "NOT regexp_matches(fingerprint, '^[0-9]+[:?]')"
+    cursor.execute(f"UPDATE {META}.sources SET fingerprint = '0:' || fingerprint WHERE {has_no_number}")
+
+
+def _record_first_loads(cursor: Cursor, tables: Collection[str]) -> None:
+    """Record the rows of tables as loaded ones, as long as no commit has touched them."""
+    origins = RowOrigins(cursor)
+    known = tables_with_history(cursor) | {receipt.item for receipt in Receipts(cursor).of(LAST_LOAD)}
+    for table in sorted({*tables} - known):
+        if count := origins.count_rows(table):
+            origins.record_load(table, 0, count)
+
+
+def _structure_row_warnings(receipts: Receipts) -> None:
+    """Add a kind and facts to the warnings that were stored as texts, by the fingerprint of their files."""
+    for receipt in receipts.of(ROW_WARNINGS):
+        stored = json.loads(receipt.digest)
+        if not any(key.endswith(" data") for key in stored):
+            for files, texts in [*stored.items()]:
+                stored[f"{files} data"] = [("doubtful-row", text, [text], "") for text in texts]
+            receipts.record(replace(receipt, digest=json.dumps(stored), replaces=True), [receipt.item], 0)
 
 
 def _add_number(cursor: Cursor) -> None:

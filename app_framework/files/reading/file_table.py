@@ -378,7 +378,7 @@ class FileReader:
     """
 
     def __init__(self, engine: SessionSource) -> None:
-        self.engine = engine
+        self._engine = engine
         self._opened = ExitStack()
         self._scratch = self._opened.enter_context(engine.temporary_folder())
 
@@ -417,7 +417,7 @@ class FileReader:
             FileRefusedError: a file cannot be read, or is ambiguous.
         """
         reading = FileReading(settings, declared, is_write, bad, is_write, keeps_ambiguous)
-        with TemporaryDirectory(dir=self._scratch) as scratch, closing(self.engine.cursor()) as cursor:
+        with TemporaryDirectory(dir=self._scratch) as scratch, closing(self._engine.cursor()) as cursor:
             folders = (Path(scratch) / str(number) for number in count())
             parts = [*file_parts(files, written, settings, Path(scratch), is_one_of_several=len(files) > 1)]
             with advice_for(parts):

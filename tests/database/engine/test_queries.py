@@ -177,7 +177,7 @@ def test_a_query_that_comes_while_the_database_closes_is_refused_with_the_reason
 
 def test_closing_stops_a_thread_that_still_reads_a_source_and_frees_the_file(tmp_path: Path) -> None:
     database = Database.open(tmp_path / "shop.duckdb")
-    cursor = database.open_file_reader().engine.cursor()  # as in the thread of a feed whose task was cancelled
+    cursor = database.open_file_engine().cursor()  # as in the thread of a feed whose task was cancelled
     cursor.limit_time(20)
     running = threading.Event()
 
@@ -201,7 +201,7 @@ def test_closing_stops_a_thread_that_still_reads_a_source_and_frees_the_file(tmp
 
 def test_closing_stops_rows_that_another_engine_still_reads_and_frees_the_file(tmp_path: Path) -> None:
     database = Database.open(tmp_path / "shop.duckdb")
-    cursor = database.open_file_reader().engine.cursor()
+    cursor = database.open_file_engine().cursor()
     cursor.limit_time(20)
     running, closed = threading.Event(), threading.Event()
 
@@ -238,7 +238,7 @@ def test_closing_frees_the_file_at_any_moment_of_another_thread(step: str, tmp_p
     with ThreadPoolExecutor(1) as threads:
         for _ in range(25):
             database, running = Database.open(tmp_path / "shop.duckdb"), threading.Event()
-            cursor = database.open_file_reader().engine.cursor()
+            cursor = database.open_file_engine().cursor()
             cursor.limit_time(20)
             working = threads.submit(work, cursor, running)
             assert running.wait(20)

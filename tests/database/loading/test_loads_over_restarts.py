@@ -9,7 +9,7 @@ import pytest
 
 from app_framework.database import Database, DatabaseError, Insert, ModelError, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
-from app_framework.database.loading import table_loader
+from app_framework.database.loading import load_log
 from app_framework.database.versions.savepoint import Savepoint
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
@@ -90,7 +90,7 @@ def test_files_that_have_changed_and_are_not_loaded_again_are_named(
 def test_a_long_load_says_that_it_goes_on(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(table_loader, "PROGRESS_S", 0.001)
+    monkeypatch.setattr(load_log, "PROGRESS_S", 0.001)
     caplog.set_level(logging.INFO)
     (tmp_path / "sales.csv").write_text("id\n" + "1\n" * 20_000)
     opened(tmp_path).close()

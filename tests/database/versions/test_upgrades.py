@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import tarfile
 from pathlib import Path
 
 import duckdb
 import pytest
 
-from app_framework.database import Database, Delete, Insert, Receipt, Table
+from app_framework.database import Database, Delete, Insert, Receipt, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.errors import ModelError, NewerFormatError
 from app_framework.database.model.changes import Condition
@@ -92,3 +93,27 @@ def test_a_further_column_does_not_hinder_commits(tmp_path: Path) -> None:
         database.create_branch("plan").result()
         database.commit([Insert("sales", [{"id": 4}])], branch="plan")
         assert database.query("SELECT id FROM sales ORDER BY id") == [(2,), (3,)]
+
+
+@pytest.mark.slow
+def test_earlier_records_of_a_load_are_converted_unless_the_start_is_refused(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    file = tmp_path / "app.duckdb"
+    (tmp_path / "sales.csv").write_text("id\n1\n2\n")
+    (tmp_path / "broken.parquet").write_bytes(b"PAR1 no footer PAR1")
+    sales = Table("sales", Source.of(csv=tmp_path / "sales.csv"))
+    Database.open(file, tables=[sales]).close()
+    with duckdb.connect(str(file)) as connection:
+        connection.execute("UPDATE _app_framework.sources SET fingerprint = fingerprint[3:]")
+        ((files,),) = connection.execute("SELECT fingerprint FROM _app_framework.sources").fetchall()
+        receipt = "INSERT INTO _app_framework.receipts VALUES ('#row warnings', 'sales', ?, 0, 0, ['sales'], 0)"
+        connection.execute(receipt, [json.dumps({files: ["row 9 is left out"]})])
+    with pytest.raises(ModelError, match="'broken' cannot be loaded"):
+        Database.open(file, tables=[Table("broken", Source.of(parquet=tmp_path / "broken.parquet")), sales])
+    with duckdb.connect(str(file), read_only=True) as connection:
+        assert connection.execute("SELECT fingerprint FROM _app_framework.sources").fetchall() == [(files,)]
+    caplog.clear()
+    Database.open(file, tables=[sales]).close()
+    assert "table sales was loaded by an earlier version" in caplog.text
+    assert "table sales: row 9 is left out" in caplog.text
