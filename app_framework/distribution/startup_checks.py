@@ -1,24 +1,83 @@
-"""The errors of a query cube that its own node can find before any data cube joins."""
+"""The errors of distributed cubes that their own node can find before any data cube joins."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import logging
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from app_framework.database.errors import ModelProblem
-from app_framework.distribution.definition import list_private_cubes
+from app_framework._internal.installation import MESSAGING, install_command
+from app_framework.database.errors import ModelError, ModelProblem
+from app_framework.database.model.schema import whole_copy_of
+from app_framework.distribution.definition import (
+    inherit_rules,
+    list_closed_parts,
+    list_private_cubes,
+    messenger_problems,
+    problems_of,
+    unruled_data_cubes,
+)
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
+from app_framework.distribution.part_words import reword_problems
 from app_framework.distribution.placement.tables import refuse_table
 from app_framework.distribution.protocol.contribution import Contribution, Refusal
 from app_framework.errors import near_matches
+from app_framework.olap.cube import Cube
 
 if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.distribution.data_cube import DataCube
-    from app_framework.distribution.definition import QueryCubeDefinition
+    from app_framework.distribution.definition import DataCubeDefinition, QueryCubeDefinition
     from app_framework.distribution.query_cube import QueryCube
+    from app_framework.messaging.messengers import Messengers
+    from app_framework.olap.interfaces import Queryable
+    from app_framework.security.cube_rules import CubeRules
+
+_logger = logging.getLogger(__name__)
+
+
+def check_declarations(
+    data_cubes: Sequence[DataCubeDefinition],
+    query_cubes: Sequence[QueryCubeDefinition],
+    placed: Collection[str],
+    messengers: Messengers | None,
+    rules: CubeRules,
+) -> None:
+    """Check the declared cubes and the `placed` tables. The cubes with `parts` get the rules of their parts.
+
+    Raises:
+        ModelError: they have errors.
+    """
+    problems = [*problems_of(data_cubes, query_cubes), *messenger_problems([*data_cubes, *query_cubes], messengers)]
+    if messengers is None:
+        reason = f"the node has no messenger. {MESSAGING} brings one: {install_command(MESSAGING)}"
+        problems += [refuse_table(name, reason) for name in placed]
+    problems += inherit_rules(query_cubes, rules)
+    problems += unruled_data_cubes(data_cubes, query_cubes, rules)
+    if problems:
+        raise ModelError(reword_problems(problems, query_cubes))
+    for sentence in list_closed_parts(query_cubes, rules):
+        _logger.warning("%s", sentence)
+
+
+def check_placed(
+    placed: Collection[str], cubes: Mapping[str, Queryable], database: Database | None, *, has_copies: bool
+) -> None:
+    """Check that the application's own `Database` or `Manager` knows the placement of some tables.
+
+    Raises:
+        ModelError: it does not, so a cube would respond with a part of the rows.
+    """
+    tables = database.tables if database else {}
+    bases_of_plain_cubes = {cube.model.joins.base.name for cube in cubes.values() if isinstance(cube, Cube)}
+    known = {name for name, table in tables.items() if table.parts} - bases_of_plain_cubes
+    if has_copies or not cubes:
+        known |= {name for name, table in tables.items() if whole_copy_of(table)}
+    if unknown := sorted({*placed} - known):
+        reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
+        raise ModelError([refuse_table(name, reason) for name in unknown])
 
 
 def check_query_cube(

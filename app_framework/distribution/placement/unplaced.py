@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from app_framework.cluster.state.view import ClusterView
     from app_framework.cluster.store.interface import Entry
     from app_framework.database import Database
+    from app_framework.distribution.placement.configured_tables import ConfiguredTables
 
 _logger = logging.getLogger(__name__)
 
@@ -44,19 +45,16 @@ class UnplacedTables:
     Args:
         node: this node.
         database: its database.
-        followed: the tables whose rows come from a source that they follow.
-        fed: the tables of feeds.
-
-    Attributes:
-        use: set before `open` in an application with a section `distribution`.
+        configured: the origins of its tables.
+        use: how its cubes use them.
     """
 
-    def __init__(self, node: ClusterNode, database: Database, followed: Collection[str], fed: Collection[str]) -> None:
-        self.use = TableUse()
+    def __init__(self, node: ClusterNode, database: Database, configured: ConfiguredTables, use: TableUse) -> None:
+        self._use = use
         self._node = node
         self._database = database
-        self._followed = followed
-        self._fed = fed
+        self._followed = configured.followed
+        self._fed = configured.fed
         self._store = NodeConsensusStore(node)
         self._tables: list[str] = []
         self._unsourced: set[str] = set()  # those behind cubes that have only written rows
@@ -71,7 +69,7 @@ class UnplacedTables:
 
     def open(self, behind_cubes: Collection[str]) -> None:
         """Begin to compare the tables of this node with those of the others."""
-        others = {*self.use.exempt, *self._followed}
+        others = {*self._use.exempt, *self._followed}
         self._tables = sorted(
             name for name, table in self._database.tables.items() if not placement_of(table) and name not in others
         )
@@ -102,11 +100,11 @@ class UnplacedTables:
 
     def _describe(self, table: str, nodes: list[str]) -> str:
         names = f"{', '.join(nodes[:-1])} and {nodes[-1]}"
-        if self.use.is_refused:
+        if self._use.is_refused:
             state = f"its rows are never replicated between {names}, so only a feed can write to it"
         else:
             state = f"each of the nodes {names} has its own rows, and a write reaches only one of them"
-        hint = advise_on_table(table, self.use, self._fed, self._database.file_sources)
+        hint = advise_on_table(table, self._use, self._fed, self._database.file_sources)
         return f"Table {table!r} has no placement: {state}. {hint}."
 
     def _log_warnings(self) -> None:

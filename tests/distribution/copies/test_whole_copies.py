@@ -382,7 +382,7 @@ def test_branches_are_compared_through_another_node(distribution, start):
 def test_a_copy_of_another_release_is_named_when_no_other_one_knows_the_request(start, monkeypatch):
     _, _, c = start()
     older = {find_serving_node(c): "0.10.0"}
-    c[Distribution].read_releases = lambda: older
+    object.__setattr__(c[Distribution]._host, "read_releases", lambda: older)
     read = service._read
 
     async def refuse_if_older(copies, request, *, is_long):
