@@ -1,5 +1,5 @@
-"""The rows that no source has, in an application with placement: written tables and branches.
+"""Compares the rows that neither a source nor the log has, in an application with placement.
 
-Writes to branches reach all nodes, and those of feeds only one. Nothing copies them later, so nodes compare digests and
-warn of differences. Start reading at `comparison.py`.
+Writes to branches without a log reach all nodes, and those of feeds only one. Nothing copies them later, so nodes
+compare digests, and refuse the queries that a difference affects. Start reading at `copy_comparison.py`.
 """

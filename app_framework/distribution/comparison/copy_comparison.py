@@ -38,6 +38,7 @@ _logger = logging.getLogger(__name__)
 
 READ_S = 600.0
 """The time for reading digests. The first reading of a table or a branch needs all its rows."""
+_UNPLACED_HINT = "give it `copies: all` or a source, or list it in `distribution.local-tables`"
 _Differences = Mapping[str, str]
 """The tables that differ, each with a node whose copy is in doubt."""
 
@@ -206,7 +207,7 @@ class CopyComparison:
                 if any(record.tables.get(table) == {"0": LOGGED} for record in self.records.values()):
                     yield f"Table {table!r} has `copies: all` on only some nodes: start all with the same placement."
                 else:
-                    yield f"Table {table!r} differs between nodes: write its rows again through a cube."
+                    yield f"Table {table!r} differs between nodes, and has no placement: {_UNPLACED_HINT}."
         if nodes := sorted({node for lacking in self.list_incomplete_branches().values() for node in lacking}):
             yield (
                 f"Branches are missing or outdated on {', '.join(nodes)}: export their rows, which deleting them drops,"

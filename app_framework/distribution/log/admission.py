@@ -5,9 +5,9 @@ A node never gives up rows that the log has not had, and the log never loses val
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Collection
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.loading.written_values import write_option
@@ -22,18 +22,16 @@ from app_framework.distribution.log.records import (
     holds,
     list_lacking,
 )
-from app_framework.distribution.log.row_log import Addition, EntryGoneError
+from app_framework.distribution.log.row_log import Addition
 from app_framework.distribution.log.table_history import Conversion, LossyConversionError, read_history
 from app_framework.distribution.log.table_rows import TableRows
-from app_framework.distribution.log.upgrades import FormerLog, seal_log
+from app_framework.distribution.log.upgrades import TableLogs
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
     from app_framework.distribution.log.local_copy import LocalCopy
     from app_framework.distribution.log.peers import Peers
     from app_framework.distribution.log.row_log import RowLog
-
-_logger = logging.getLogger(__name__)
 
 _LOST_LOG = (
     "its log is empty. Restore the log from a backup. Or start once without the placement of the table and then with"
@@ -82,7 +80,7 @@ class Admission:
         self._undecided = {*copy.tables}
         self._to_remove = self._given_up - copy.declared.keys()
         self._digests: dict[str, str] = {}
-        self._checked_former: set[str] = set()
+        self._table_logs = TableLogs(log.store, copy.database)
         self._empty: set[str] = set()
         self._lossy: dict[str, tuple[str, str]] = {}  # the id of a table's state, and the column that does not convert
 
@@ -116,7 +114,7 @@ class Admission:
         Raises:
             ServiceUnavailableError: the rows of the table may be elsewhere.
         """
-        self._checked_former.discard(name)
+        self._table_logs.check_again(name)
         self.check_beginning([name])
         verdict = await self._judge_absent(name, head)
         if verdict.obstacle or verdict.is_discarded:
@@ -139,7 +137,7 @@ class Admission:
     async def _judge_absent(self, name: str, head: Head | None) -> Verdict:
         """Judge a table that the log lacks."""
         was_discarded = head is not None and name in head.discarded
-        if not was_discarded and await self._has_former(name) and await self._migrate(name, head):
+        if not was_discarded and await self._table_logs.move(name, partial(self._load, name, head)):
             return _APPENDED
         position = self._copy.find_position(name)
         if position and head and position.origin == head.discarded.get(name) and name not in self._returned:
@@ -154,23 +152,6 @@ class Admission:
             return Verdict()
         state = TableState(create_id(), await self._read_digest(name), self._copy.read_key(name), rows.columns, 0)
         return await self._load(name, head, state, rows)
-
-    async def _has_former(self, name: str) -> bool:
-        found = await self._log.store.has_log(name, is_certain=name not in self._checked_former)
-        self._checked_former.add(name)
-        return found
-
-    async def _migrate(self, name: str, head: Head | None) -> bool:
-        """Seal the log of release 0.7, and move its rows into the log. Return False if it has never had any."""
-        await seal_log(self._log.store, name)
-        log = FormerLog(self._log.store, name)
-        if (former := await log.read_head()) is None:
-            raise EntryGoneError
-        if former.id:
-            rows = await (await log.read_history(former)).rebuild(self._copy.database)
-            await self._load(name, head, former.state, rows)
-            _logger.info("the rows of table %r have moved from the log of release 0.7 into the log of all tables", name)
-        return bool(former.id)
 
     async def _change_log(self, name: str, head: Head, state: TableState) -> Verdict | None:
         """Let the log follow a change that was made to this node's table, if there is one."""

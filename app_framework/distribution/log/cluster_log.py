@@ -7,7 +7,6 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks, wait_briefly
@@ -43,7 +42,7 @@ from app_framework.olap.model.aggregation import AGGREGATIONS
 if TYPE_CHECKING:
     from app_framework.cluster.store.interface import ConsensusStore
     from app_framework.database import Database
-    from app_framework.database.feeding.log_store import LogStore
+    from app_framework.database.feeding.log_store import LogReader, LogStore
     from app_framework.distribution.comparison.records import NodeRecord
     from app_framework.distribution.limits import DistributionLimits
     from app_framework.distribution.serving.write_guard import WriteGuard
@@ -102,7 +101,7 @@ class ClusterLog:
         self._running = AsyncExitStack()
         if problems := [*check_local_copy(self.copy, limits.written_bytes_max)]:
             raise ModelError(problems)
-        store.restore_rows = partial(restore_rows, self)
+        store.restore_rows = self._restore_rows
 
     @property
     def joined(self) -> Membership:
@@ -219,6 +218,10 @@ class ClusterLog:
         if complete >= wanted:
             return {}
         return {name: f"The log of table {name!r} has {complete} of {wanted} copies." for name in self.tables}
+
+    async def _restore_rows(self, backup: LogReader, wanted: str) -> Sequence[str]:
+        joined = self.joined
+        return await restore_rows(self.copy, joined.follower.log, joined.sender, backup, wanted)
 
     async def _follow_branches(self, follower: LogFollower) -> None:
         """Follow the log on a node without its tables, which has no feed that would."""

@@ -162,7 +162,7 @@ class Head:
         """Return the head after an entry. The sizes of some tables after it were `measured`."""
         head = replace(self, number=self.number + 1, id=id_)
         for draft in drafts:
-            head = head._add_step(draft)
+            head = head.add_step(draft)
             if draft.step.removes_oldest:
                 head = replace(head, format=max(head.format, 2))
         sizes = {name: replace(head.tables[name], size=size) for name, size in measured.items()}
@@ -175,7 +175,8 @@ class Head:
         frozen = sum(not branch.follows for branch in self.branches.values())
         return payload.size * (1 + 2 * frozen if step.deletes_by is None else frozen)
 
-    def _add_step(self, draft: Draft) -> Head:
+    def add_step(self, draft: Draft) -> Head:
+        """Return the head after one step of its last entry."""
         step = draft.step
         if step.action == "create":
             created = BranchState(step.id, step.follows, self.master, self.id, is_recorded=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -18,26 +18,30 @@ from app_framework.distribution.log.restored_branches import describe_branches, 
 from app_framework.distribution.log.restored_receipts import create_sentinel, restore_receipts
 from app_framework.distribution.log.row_log import LogView
 from app_framework.distribution.log.table_history import TableHistory, read_history
-from app_framework.distribution.log.upgrades import FormerLog
+from app_framework.distribution.log.upgrades import read_receipts_before_log, read_table_log
 from app_framework.distribution.protocol.table_write import TableWrite
 from app_framework.errors import near_matches
 
 if TYPE_CHECKING:
     from app_framework.database.feeding.log_store import LogReader
-    from app_framework.distribution.log.cluster_log import ClusterLog
+    from app_framework.distribution.log.local_copy import LocalCopy
+    from app_framework.distribution.log.row_log import RowLog
+    from app_framework.distribution.log.sender import RequestSender
+    from app_framework.distribution.log.stored_receipts import StoredReceipt
 
 _REPEATED_REQUESTS = (
     f"A write of the last {RETAINED_S // 60:.0f} minutes is still dropped if it is repeated with its Idempotency-Key."
 )
 
 
-async def restore_rows(log: ClusterLog, backup: LogReader, wanted: str) -> Sequence[str]:
+async def restore_rows(
+    copy: LocalCopy, log: RowLog, sender: RequestSender, backup: LogReader, wanted: str
+) -> Sequence[str]:
     """Replace the rows and receipts of one table, or of `ALL_TABLES` that a backup has, and return notes.
 
     Raises:
         UserError: the table is not logged, or the backup lacks it, or its rows do not fit the model.
     """
-    copy = log.copy
     if wanted != ALL_TABLES and wanted.casefold() not in copy.declared:
         raise UnknownTableError(wanted, near_matches(wanted, [table.name for table in copy.declared.values()]))
     is_shared_log = await backup.has_log(ALL_TABLES)
@@ -65,30 +69,33 @@ async def restore_rows(log: ClusterLog, backup: LogReader, wanted: str) -> Seque
         cause = "they are not logged here" if wanted == ALL_TABLES else "the command names only one"
         notes.append(f"These tables of the backup are not restored, because {cause}: {', '.join(others)}.")
     request = LogRequest("replace", create_id(), writes=tuple(writes), lost_rows=lost_rows)
-    return [*await _replace_rows(log, request, backup, saved), *notes, _REPEATED_REQUESTS]
-
-
-async def _replace_rows(log: ClusterLog, request: LogRequest, backup: LogReader, saved: Head | None) -> list[str]:
-    """Commit the rows of a backup, restore their receipts, and return notes."""
-    running = log.joined.follower.log
-    await running.check_receipt_count()
-    receipts = None
-    if saved is not None:
-        stored = await LogView(backup).read_receipts()
-        receipts = {key: receipt for key, receipt in stored.items() if receipt.is_valid(saved)}
-    sentinel = create_sentinel(request.tables)
-    reply = await log.joined.sender.send(replace(request, receipt=sentinel))
-    counts = zip(request.writes, reply.rows, strict=True)
-    notes = [f"Table {write.table!r} has {count:,} rows in master again." for write, count in counts]
-    notes += await restore_receipts(running, sentinel, request.tables, receipts)
-    if head := (await running.read_head())[0]:
-        notes += describe_branches(saved, head, [log.tables[name] for name in request.tables])
-    return notes
+    await log.check_receipt_count()
+    receipts = await _read_receipts(backup, saved, log)
+    done = await _replace_rows(log, sender, request, receipts)
+    if head := (await log.read_head())[0]:
+        done += describe_branches(saved, head, [copy.declared[name.casefold()] for name in request.tables])
+    return [*done, *notes, _REPEATED_REQUESTS]
 
 
 async def _read_history(backup: LogReader, saved: Head | None, table: str) -> TableHistory | None:
-    if saved is not None:
-        return await read_history(LogView(backup), saved, table) if table in saved.tables else None
-    former = FormerLog(backup, table)
-    former_head = await former.read_head() if await backup.has_log(table) else None
-    return await former.read_history(former_head) if former_head and former_head.id else None
+    if saved is None:
+        return await read_table_log(backup, table)
+    return await read_history(LogView(backup), saved, table) if table in saved.tables else None
+
+
+async def _read_receipts(backup: LogReader, saved: Head | None, log: RowLog) -> dict[str, StoredReceipt]:
+    if saved is None:
+        return await read_receipts_before_log(log)
+    stored = await LogView(backup).read_receipts()
+    return {key: receipt for key, receipt in stored.items() if receipt.is_valid(saved)}
+
+
+async def _replace_rows(
+    log: RowLog, sender: RequestSender, request: LogRequest, receipts: Mapping[str, StoredReceipt]
+) -> list[str]:
+    """Commit the rows of a backup, restore their receipts, and return notes."""
+    sentinel = create_sentinel(request.tables)
+    reply = await sender.send(replace(request, receipt=sentinel))
+    counts = zip(request.writes, reply.rows, strict=True)
+    notes = [f"Table {write.table!r} has {count:,} rows in master again." for write, count in counts]
+    return [*notes, *await restore_receipts(log, sentinel, request.tables, receipts)]

@@ -11,11 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import RETENTION, Receipt
 from app_framework.distribution.log.records import create_id
-from app_framework.distribution.log.row_log import EntryGoneError
 from app_framework.distribution.log.stored_receipts import StoredReceipt, name_item, name_receipt, name_source
+from app_framework.distribution.log.upgrades import add_receipt_branches
 from app_framework.errors import ServiceUnavailableError
 
 if TYPE_CHECKING:
@@ -44,7 +43,7 @@ def create_sentinel(tables: Collection[str]) -> Receipt:
 
 
 async def restore_receipts(
-    log: RowLog, sentinel: Receipt, tables: Collection[str], saved: Mapping[str, StoredReceipt] | None
+    log: RowLog, sentinel: Receipt, tables: Collection[str], saved: Mapping[str, StoredReceipt]
 ) -> list[str]:
     """Restore the receipts of some tables after the commit of their rows, and return notes.
 
@@ -52,12 +51,13 @@ async def restore_receipts(
         log: the running log.
         sentinel: the receipt of that commit.
         tables: the restored tables.
-        saved: the valid receipts of the backup by key; None for a backup of release 0.7, which has none.
+        saved: the valid receipts of the backup by key.
 
     Raises:
         ServiceUnavailableError: the restore has to be repeated.
     """
     internal = (name_source(_SOURCE), *(name_source(RETENTION.format(table)) for table in tables))
+    wanted = {key: receipt for key, receipt in saved.items() if not key.startswith(internal)}
     made: dict[str, StoredReceipt | None] = {}
     for _ in range(_ATTEMPTS):
         with suppress(ServiceUnavailableError):
@@ -65,10 +65,9 @@ async def restore_receipts(
             head, _ = await log.read_head()
             if head is None or (own := stored.get(name_receipt(sentinel))) is None:
                 break
-            before = {key: receipt for key, receipt in stored.items() if receipt.number < 0} if saved is None else saved
             present = {key: receipt for key, receipt in stored.items() if not key.startswith(internal)}
-            wanted = {key: receipt for key, receipt in before.items() if not key.startswith(internal)}
-            plan = plan_receipts(head, await _find_branches(log, head, present, wanted), wanted, tables, own.number)
+            present = await add_receipt_branches(log, head, present, wanted)
+            plan = plan_receipts(head, present, wanted, tables, own.number)
             made |= plan.changes
             if await log.exchange_receipts(stored, plan.changes):
                 return [*_write_notes(replace(plan, changes=made))]
@@ -92,7 +91,7 @@ def plan_receipts(
             continue
         if not restored.issuperset(receipt.generations):
             plan.of_other_tables.append(receipt)
-        elif _may_be_of_branch(receipt, head):
+        elif receipt.may_be_of_branch(head):
             plan.of_branches.append(receipt)
         else:
             plan.changes[key] = None
@@ -106,31 +105,6 @@ def plan_receipts(
         else:
             plan.missing.append(receipt)
     return plan
-
-
-def _may_be_of_branch(receipt: StoredReceipt, head: Head) -> bool:
-    """Return whether a branch may still have the rows of a commit, which a repetition would write again."""
-    if receipt.branch_id:
-        return any(branch.id == receipt.branch_id for branch in head.branches.values())
-    return not receipt.is_of_master and any(
-        branch.master <= receipt.number and not receipt.generations.keys().isdisjoint(branch.tables)
-        for branch in head.branches.values()
-    )
-
-
-async def _find_branches(
-    log: RowLog, head: Head, present: Mapping[str, StoredReceipt], saved: Collection[str]
-) -> dict[str, StoredReceipt]:
-    """Return receipts with the branch that release 0.8 has not stored, as far as the log still has their entries."""
-    found = dict(present)
-    unknown = [key for key, receipt in present.items() if key not in saved and receipt.is_of_master is None]
-    if doubtful := [key for key in unknown if _may_be_of_branch(present[key], head)]:
-        with suppress(EntryGoneError):
-            entries = await log.read_entries(head.removed, head)
-            of_master = {entry.number for entry in entries if all(step.branch == MASTER for step in entry.steps)}
-            for key in doubtful:
-                found[key] = replace(present[key], is_of_master=present[key].number in of_master)
-    return found
 
 
 def _write_notes(plan: ReceiptPlan) -> Iterator[str]:

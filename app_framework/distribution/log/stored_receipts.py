@@ -26,7 +26,7 @@ class StoredReceipt:
     digest: str
     size: int
     changed_ns: int
-    is_of_master: bool | None  # False for a commit to a branch; None if that is unknown, as with release 0.8
+    is_of_master: bool | None  # False for a commit to a branch; None if that is unknown
     branch_id: str = ""  # that of its branch, if known; a branch gets a new one when it is approved
 
     @staticmethod
@@ -60,6 +60,15 @@ class StoredReceipt:
         """Return whether its tables still have the rows of its commit."""
         tables = head.tables
         return all(name in tables and tables[name].generation == own for name, own in self.generations.items())
+
+    def may_be_of_branch(self, head: Head) -> bool:
+        """Return whether a branch may still have the rows of its commit, which a repetition would write again."""
+        if self.branch_id:
+            return any(branch.id == self.branch_id for branch in head.branches.values())
+        return not self.is_of_master and any(
+            branch.master <= self.number and not self.generations.keys().isdisjoint(branch.tables)
+            for branch in head.branches.values()
+        )
 
 
 def name_receipt(receipt: Receipt) -> str:

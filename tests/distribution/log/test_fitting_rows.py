@@ -229,9 +229,7 @@ def test_a_restore_names_the_columns_that_it_leaves_out():
         async with run_small_node(MemoryStore()) as node:
             await node.insert(2)
             sender = SimpleNamespace(send=lambda request, *_: node.appender.append(request))
-            joined = SimpleNamespace(sender=sender, follower=node.follower)
-            running = SimpleNamespace(copy=node.follower.copy, joined=joined, tables=node.database.tables)
-            notes = await restore_rows(running, backup, "plans")
+            notes = await restore_rows(node.follower.copy, node.follower.log, sender, backup, "plans")
             assert node.read_ids() == [1]
             assert any(note.endswith("not restored: tag.") for note in notes)
 

@@ -3,6 +3,7 @@
 import json
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -238,11 +239,11 @@ def test_a_backup_without_a_table_does_not_empty_it():
     async def main():
         async with run_small_node(store := MemoryStore()) as node:
             await node.insert(1)
-            log = SimpleNamespace(copy=node.follower.copy)
+            restore = partial(restore_rows, node.follower.copy, node.follower.log, None, MemoryStore())
             async with refused(store, UnknownTableError, "plans"):
-                await restore_rows(log, MemoryStore(), "plan")
+                await restore("plan")
             async with refused(store, WriteRefusedError, "no rows of table 'plans'"):
-                await restore_rows(log, MemoryStore(), "plans")
+                await restore("plans")
             assert node.read_ids() == [1]
 
     run_virtually(main)
