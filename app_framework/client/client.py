@@ -365,6 +365,7 @@ class Client:
 
     @property
     def failover(self) -> FailoverClient:
+        """The connections of the event loop, which go on with another node if one fails."""
         return self._connections[1]
 
     def _title(self) -> str:

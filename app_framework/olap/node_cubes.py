@@ -260,7 +260,6 @@ class NodeCubeAccess(CubeAccess):
 
     async def _write(self, cube: str, write: CubeWrite, author: Author | None) -> CubeCommit:
         from app_framework.database.commits.request_keys import RequestKey, digest_write
-        from app_framework.database.database import core_of
         from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError, read_rows
         from app_framework.olap.execution.deletion import delete_where
 
@@ -282,10 +281,10 @@ class NodeCubeAccess(CubeAccess):
             if write.key:
                 digest = digest_write(write.format, "", write.branch, body)
                 key = RequestKey.of(key_owner, write.key, write.table, digest)
-            commit = await core_of(local.database).submit_write([change], branch=write.branch, key=key).wait()
+            commit = await local.database.submit_write([change], branch=write.branch, key=key).wait()
         except RowFormatError as error:
             raise UnreadableBodyError.of(error) from error
-        core_of(local.database).note_cube_write(write.table, write.branch)
+        local.database.note_cube_write(write.table, write.branch)
         return CubeCommit(write.table, commit.rows[0], {local.node: commit.version})
 
     @in_node

@@ -96,4 +96,6 @@ class CubeAccess(Access):
 class CubeClient(Protocol):
     """A `Client`, as the constructors of its cubes see it."""
 
-    cube_access: CubeAccess
+    @property
+    def cube_access(self) -> CubeAccess:
+        """The access to the cubes of its node."""

@@ -20,7 +20,6 @@ from app_framework.client.cube_writes import BranchChange, CubeCommit
 from app_framework.database.commits.commit_log import CommitLog, Sender, WrittenBody
 from app_framework.database.commits.request import CheckedRows, check_few_rows
 from app_framework.database.commits.small_inserts import check_small_inserts
-from app_framework.database.database import core_of
 from app_framework.database.engine.query_pool import PendingResult
 from app_framework.database.errors import BranchConflictError, InvalidRowsError, NoSuchBranchError, TooManyCommitsError
 from app_framework.database.incoming.row_formats import RowFormatError
@@ -127,7 +126,6 @@ class DatabaseAccess(CommitLog):
         self.log = log
         self._can_freeze = can_freeze
         self._database = log.copy.database
-        self._core = core_of(self._database)
         self._turn = asyncio.Lock()  # the commits of components keep their order, as in the writer's queue
         self._waiting: set[Future[Any]] = set()
         self._context = copy_context()  # one without the deadline of a call
@@ -162,7 +160,7 @@ class DatabaseAccess(CommitLog):
 
     @override
     def may_be_logged(self, branch: str) -> bool:
-        if branch in self._core.writer.logged_branches:
+        if branch in self._database.writer.logged_branches:
             return True
         joined = self.log.membership
         if branch == MASTER or branch in self._database.branches or joined is None:
@@ -214,7 +212,7 @@ class DatabaseAccess(CommitLog):
 
         async def commit(turn: _Turn) -> Commit:
             try:
-                writes = await self._core.submit_job(partial(self._read_changes, changes, branch), timeout_s).wait()
+                writes = await self._database.submit_job(partial(self._read_changes, changes, branch), timeout_s).wait()
             except InvalidRowsError:
                 head = self.log.joined.follower.head
                 if head is not None and branch not in (MASTER, *head.branches):  # one node finds this first
@@ -274,7 +272,7 @@ class DatabaseAccess(CommitLog):
                 return await here().wait()
             if review.version is not None and (not self.log.copy.tables or self.log.joined.follower.obstacles):
                 raise refuse_version(branch, "this node lacks its rows, so it has reported no `version`")
-            review.check(branch, self._core.is_own_version)
+            review.check(branch, self._database.is_own_version)
             if head and (unlogged := list_unlogged(self.log.copy, head, written)):  # the appender may not know yet
                 raise BranchConflictError(name, describe_unlogged(min(unlogged)))
             closed = tuple(sender.closed_tables) if sender else ()
@@ -424,7 +422,7 @@ class DatabaseAccess(CommitLog):
     def _describe_branch(self, name: str, reply: LogReply, *, follow: bool = False) -> Branch:
         version = self._choose_version(reply)
         known = self._database.branches.get(name)
-        return self._core.report(known) if known else Branch(name, version, version, version if follow else 0)
+        return self._database.report(known) if known else Branch(name, version, version, version if follow else 0)
 
 
 def _find_timeout_s(deadline: Deadline | None) -> float:
