@@ -151,4 +151,5 @@ class CopiedCube(CubeProxy):
 
 def unwrap(cube: Queryable) -> Queryable:
     """Return the cube that reads only the rows of this node."""
-    return cube.local if isinstance(cube, CopiedCube) else cube
+    proxy: object = cube
+    return proxy.local if isinstance(proxy, CopiedCube) else cube

@@ -100,7 +100,8 @@ class ReadableManager(Manager):
     def _check_request(self, request: tuple[str, CubeQuery]) -> CubeRequest:
         """Return a request of a batch, or its refusal."""
         name, query = request
-        if query.define and type(cube := self.cubes.get(name)) is ColumnGuard:  # a proxy has the class of its cube
+        cube: object = self.cubes.get(name) if query.define else None
+        if type(cube) is ColumnGuard:  # a proxy has the class of its cube
             try:
                 cube.af_rights.check_query(query)
             except QueryError as error:

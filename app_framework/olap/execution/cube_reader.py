@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel
     from app_framework.olap.model.tree import NodeNames
     from app_framework.olap.planner.plan import QueryPlan
-    from app_framework.olap.planner.stages import AggregateRows
+    from app_framework.olap.planner.stages.inputs import AggregateRows
     from app_framework.olap.query import CubeQuery
 
 

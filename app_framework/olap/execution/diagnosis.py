@@ -22,7 +22,7 @@ from app_framework.olap.planner.statement import write_sql
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.olap.planner.plan import QueryPlan
-    from app_framework.olap.planner.stages import AggregateRows
+    from app_framework.olap.planner.stages.inputs import AggregateRows
 
 
 HIDDEN_VALUE = "a value does not fit its type"

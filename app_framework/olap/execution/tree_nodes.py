@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.versions.history import DataView
     from app_framework.olap.planner.plan import QueryPlan
-    from app_framework.olap.planner.stages import AggregateRows
+    from app_framework.olap.planner.stages.inputs import AggregateRows
 
 Depths = Mapping[object, int]
 """The depth of each node of a tree, by its member."""
