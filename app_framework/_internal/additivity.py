@@ -12,11 +12,8 @@ Document = Mapping[str, Any]
 
 
 def read_exceptions(measure: Document) -> frozenset[str] | None:
-    """Return the full names of the levels along which a measure does not add up, None if it adds up along none.
-
-    Nodes of release 0.9 do not say it. Their sums and counts are recognized by the parts that they send.
-    """
-    published = measure.get("adds_up", _is_sum_of_rows(measure))
+    """Return the full names of the levels along which a measure does not add up, None if it adds up along none."""
+    published = measure.get("adds_up")
     if isinstance(published, Mapping):
         return frozenset(published["except"])
     return frozenset() if published else None

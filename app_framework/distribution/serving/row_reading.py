@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _SORT_KEY = {False: "#sort ascending ", True: "#sort descending "}
 """The beginnings of the columns that follow the requested ones, by which a query cube merges sorted rows."""
-_TIE_BREAKER = " for pages"
+_TIE_BREAKER = " for pages"  # query cubes of 0.11 refuse `offset` unless a sort key ends with it
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class RowsQuery:
     closed: ClosedTables = NO_TABLES  # the tables whose unused columns the user must not see
     order: tuple[Order, ...] = ()  # with an order, the rows are sent with their sort keys
     viewer_columns: tuple[str, ...] = ()  # those that a viewer may see even if the model does not use them
-    breaks_ties: bool = False  # whether all columns follow `order`. The last release ignores it
+    breaks_ties: bool = False  # whether all columns follow `order`.
 
     def to_bytes(self) -> bytes:
         """Return the query as it is sent."""
@@ -178,11 +178,6 @@ class DataCubeRowReader:
 
 def _name_sort_key(key: SortKey, position: int) -> str:
     return f"{_SORT_KEY[key.descending]}{position}{_TIE_BREAKER if key.breaks_ties else ''}"
-
-
-def has_tie_breakers(columns: Sequence[RowSetColumn]) -> bool:
-    """Return whether a data cube has followed `RowsQuery.breaks_ties`."""
-    return any(column.name.startswith(_SORT_KEY[False]) and column.name.endswith(_TIE_BREAKER) for column in columns)
 
 
 def read_directions(columns: Sequence[RowSetColumn]) -> list[bool]:

@@ -70,7 +70,7 @@ class NodeNamer:
 
 
 def _can_rename(view: View, tree: str) -> bool:
-    """Return whether a rule applies to a tree with names, and all of its data cubes can follow it."""
+    """Return whether a rule applies to a tree with names that does not divide the rows."""
     published = (entry.contribution for entry in view.published.values())
     having = [cube for cube in published if tree in cube.published_model.trees]
     known = [cube.published_model.hierarchy[tree].tree for cube in having]
@@ -79,4 +79,4 @@ def _can_rename(view: View, tree: str) -> bool:
     # Masks and replicas divide the rows by the members of the whole tree.
     dividing = (level for cube in having for level in view.topology.applications[cube.application].levels)
     is_dividing = any(level.startswith(f"{tree}.") for level in dividing)
-    return is_named and is_ruled and not is_dividing and all(cube.renames_nodes for cube in having)
+    return is_named and is_ruled and not is_dividing

@@ -31,7 +31,7 @@ def list_hint_codes(texts: Iterable[str]) -> list[dict[str, object]]:
 
 
 def read_hints(texts: Iterable[str], codes: Iterable[Mapping[str, Any]] | None) -> tuple[str, ...]:
-    """Return hints with what `list_hint_codes` has returned for them. Nodes of the last release send no codes."""
+    """Return hints with what `list_hint_codes` has returned for them. Nodes of 0.11 send no codes."""
     if codes is None:
         return tuple(texts)
     return tuple(Hint(text, found["code"], found["parameters"]) for text, found in zip(texts, codes, strict=True))

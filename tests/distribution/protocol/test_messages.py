@@ -47,12 +47,3 @@ def test_requests_of_an_older_query_cube_are_read() -> None:
 
 def test_a_published_model_is_written_as_before(golden: GoldenFiles) -> None:
     golden("published-model.json", json.dumps(publish_model(a_cube().model).to_json(), indent=1, default=str) + "\n")
-
-
-@pytest.mark.parametrize("field", ["tree-measures", "keep-measures"])
-def test_measures_that_the_previous_release_sends_apart_are_read(field: str) -> None:
-    model = publish_model(a_cube().model)
-    document = json.loads(json.dumps(model.to_json()))
-    first = document["measures"].pop(0)
-    document |= {field: [[0, first]], "concealed-measures": [*document["concealed-measures"], first["name"]]}
-    assert type(model).parse(document) == model

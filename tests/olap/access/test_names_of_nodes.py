@@ -3,12 +3,10 @@
 import asyncio
 import json
 from contextlib import contextmanager
-from dataclasses import replace
 
 import pytest
 
 from app_framework.database import Database, Insert, Table
-from app_framework.distribution.protocol.contribution import ContributionDocument
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough, QueryError
 from app_framework.security.cube_rules import ReadablePart
 
@@ -119,13 +117,3 @@ def test_a_name_follows_the_rows_of_the_user():
 def test_all_data_cubes_of_a_query_cube_use_the_same_names(distribution):
     world = start_world(distribution)
     assert_own_names(world.cube, world.wait)
-
-
-@pytest.mark.slow
-def test_data_cubes_of_the_last_release_keep_the_names_of_the_whole_tree(distribution, monkeypatch):
-    read = ContributionDocument.contribution
-    monkeypatch.setattr(
-        ContributionDocument, "contribution", lambda sent, known: read(replace(sent, renames_nodes=False), known)
-    )
-    world = start_world(distribution)
-    assert ("Rent (2)", 2) in world.wait(world.cube.readable(OF_A).query(CubeQuery(["booked"], ["account_2"]))).rows

@@ -241,13 +241,9 @@ def test_a_kept_level_has_its_own_days(daily: CubeTester, word: Any, values: lis
     assert daily.query(["x"], ["weekday"], where, define=define, totals="grand").column("x") == values
 
 
-def test_a_measure_with_keep_is_published_and_read_in_the_form_of_the_previous_release(daily: CubeTester) -> None:
+def test_a_measure_with_keep_is_published_and_read(daily: CubeTester) -> None:
     published = publish_model(daily.cube.model)
-    sent: Any = published.to_json()
-    assert PublishedModel.parse(sent) == published
-    position = [each["name"] for each in sent["measures"]].index("weekends")
-    sent |= {"keep-measures": [[position, sent["measures"].pop(position)]], "concealed-measures": ["weekends"]}
-    assert PublishedModel.parse(sent) == published
+    assert PublishedModel.parse(published.to_json()) == published
 
 
 def test_a_measure_cannot_keep_its_own_way(daily: CubeTester) -> None:

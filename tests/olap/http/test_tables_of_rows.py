@@ -7,7 +7,6 @@ from zipfile import ZipFile
 import pytest
 
 from app_framework.client import Cubes, connect
-from app_framework.distribution.serving.row_reading import RowsQuery
 from app_framework.olap.http.workbook import XLSX
 from app_framework.testing import Client, ContextRunner
 from tests.olap.access.ruled_shop import AUTO
@@ -76,12 +75,6 @@ def test_an_offset_needs_neither_an_order_nor_a_limit(client, cube):
     assert read_rows(client, cube, columns=["id"], offset=0, where={"name": "none"})["rows"] == []
     for wrong in (-1, 1.5, "1", True):
         assert client.post(f"/cubes/{cube}/drillthrough", json={"offset": wrong}).status_code == 400
-
-
-def test_pages_are_refused_if_a_node_of_the_last_release_ignores_the_ties(client, monkeypatch):
-    write = RowsQuery.to_bytes
-    monkeypatch.setattr(RowsQuery, "to_bytes", lambda query: write(query).replace(b"breaks_ties", b"unknown"))
-    assert "earlier release" in client.post("/cubes/world/drillthrough", json={"offset": 0}).text
 
 
 @pytest.mark.parametrize("cube", KINDS)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
 from dataclasses import replace
 
 from app_framework._internal.tabular.datatype import DataType
@@ -57,11 +56,3 @@ def is_marked_per(mark: Level, level: Level) -> bool:
     """Return whether a fact has a row with a mark for each of its members of a level."""
     found = _MARK.search(mark.name)
     return level.name in json.loads(found["shown"]) if found and found["shown"] else False
-
-
-def is_ambiguous(level: Level, keys: Iterable[Level]) -> bool:
-    """Return whether a level is a mark that does not say which of several levels it is for, as those of release 0.9."""
-    found = _MARK.search(level.name) if level.has_many else None
-    if found is None or found["shown"]:
-        return False
-    return sum(place_of(key) == place_of(level) and not is_first_mark(key) for key in keys) > 1
