@@ -127,6 +127,10 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
         *("bounds", "model", "expressions", "engine", "versions"),
         *("commits", "lakes", "loading", "feeding", "streams", "incoming", "http"),
     ),
+    "distribution": (
+        "checks, discovery, model, placement, protocol, querying, serving, trees",
+        *("comparison", "log", "forwarding", "copies", "backup", "http"),
+    ),
     "documents": ("model", "storage", "search", "placement", "replication", "transactions", "tasks", "backup", "http"),
     "files": ("parsing", "reading"),
     "olap": (
@@ -136,7 +140,7 @@ SUB_PACKAGES: dict[str, tuple[str, ...]] = {
     "sql_endpoint": ("syntax", "typing", "limits", "catalogue", "translation", "protocol"),
     "testing": ("simulation", "application", "cubes", "nodes", "clusters", "streams"),
 }
-"""The stages of the large packages. A sub-package imports only those before it."""
+"""The stages of the large packages. A sub-package imports only those before it, and those of its own stage."""
 
 WITH_LATE_CIRCLES = ("olap", "web")
 """Packages in which modules still import each other in a circle, with one of the imports in a function."""
@@ -235,10 +239,13 @@ def wrong_imports() -> Iterator[str]:
 def imports_against_the_order() -> Iterator[str]:
     """Yield the imports of a sub-package that lead to a later one of SUB_PACKAGES."""
     for module in modules():
-        order = [f"app_framework.{module.package}.{name}." for name in SUB_PACKAGES.get(module.package, ())]
-        place = next((number for number, start in enumerate(order) if module.name.startswith(start)), len(order))
+        order = [
+            tuple(f"app_framework.{module.package}.{name}." for name in stage.split(", "))
+            for stage in SUB_PACKAGES.get(module.package, ())
+        ]
+        place = next((number for number, starts in enumerate(order) if module.name.startswith(starts)), len(order))
         for use in module.imports:
-            if use.when != "never" and use.target.startswith(tuple(order[place + 1 :])):
+            if use.when != "never" and any(map(use.target.startswith, order[place + 1 :])):
                 yield f"{module.at(use.line)} imports {use.target}, which comes later in SUB_PACKAGES"
 
 
@@ -333,7 +340,7 @@ def page() -> str:
         "",
         "## Sub-packages",
         "",
-        "A sub-package imports only those before it.",
+        "A sub-package imports only those before it. Those that are quoted together may import each other.",
         "",
         "| package | order |",
         "| --- | --- |",

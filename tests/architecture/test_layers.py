@@ -42,7 +42,7 @@ def test_sub_packages_import_in_one_direction() -> None:
 def test_each_sub_package_has_a_place_in_the_order(package: str) -> None:
     folder = ROOT / "app_framework" / package
     parts = sorted(each.parent for each in folder.glob("*/__init__.py"))
-    assert [each.name for each in parts] == sorted(layers.SUB_PACKAGES[package])
+    assert [each.name for each in parts] == sorted(", ".join(layers.SUB_PACKAGES[package]).split(", "))
 
 
 def test_the_diagram_matches_the_tree() -> None:

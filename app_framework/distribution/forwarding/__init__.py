@@ -1,5 +1,5 @@
 """Decides where a write through a cube goes, and sends it there.
 
-Start reading at `forwarder.py`. `cube_writer.py` finds the nodes with the rows of a query cube, and `shared_tables.py`
-chooses between the log and all nodes. `serving/table_service.py` receives the write.
+Start reading at `forwarder.py`. `query_cube_writer.py` chooses the way for a query cube, and `shared_tables.py` for a
+cube beside a placement. `serving/table_service.py` or the log receives the write.
 """
