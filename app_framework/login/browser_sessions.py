@@ -150,20 +150,8 @@ class BrowserSessions(Sessions, Lifecycle):
         if not records:
             return
         key = await self.key()
-        outdated = []
-        unstamped = []
-        for record in records:
-            id_ = record.id
-            if not self._stamps.has_stamp(id_):
-                id_ = (await self.records.fetch_details(id_)).stamped_id or id_
-            if not self._stamps.has_stamp(id_):
-                unstamped.append(record)
-            elif self._stamps.is_own(id_) and not self._stamps.matches(key, id_, record):
-                outdated.append(record)
-        await self.end(*outdated)
-        for record in unstamped:  # of 0.2: they stay open until the next change
-            stamped_id = self._stamps.stamp(key, record.id, record)
-            await self.records.keep_details(record.id, SessionDetails(stamped_id=stamped_id))
+        own = [record for record in records if self._stamps.is_own(record.id)]
+        await self.end(*(record for record in own if not self._stamps.matches(key, record.id, record)))
 
     async def key(self) -> SessionKey:
         """Return the key with which this cluster signs sessions."""
@@ -250,9 +238,7 @@ class BrowserSessions(Sessions, Lifecycle):
         if session is None or not self._is_current(session) or not self.records.is_open(session.id):
             return None
         assert self._key is not None, "it has opened the cookie"
-        if self._stamps.has_stamp(session.id):
-            return session if self._stamps.matches(self._key, session.id, session) else None
-        return session  # of 0.2. The start of a node ends it if its credentials have changed
+        return session if self._stamps.matches(self._key, session.id, session) else None
 
     def _complete(self, carried: Session) -> Session | None:
         """Return the whole session for the content of a cookie, if this node knows it."""

@@ -138,7 +138,7 @@ class CompanyLogin:
         return token.claims.get("sub", ""), str(token.claims.get("sid") or "")
 
     def logout_form(self, login_page: str, id_token: str) -> dict[str, str]:
-        """Return the parameters with which the provider ends its own session. Sessions of 0.2 have no ID token."""
+        """Return the parameters with which the provider ends its own session."""
         form = {"client_id": self._settings.client_id, "post_logout_redirect_uri": login_page}
         return form | ({"id_token_hint": id_token} if id_token else {})
 

@@ -84,7 +84,7 @@ async def exchange_code(request: Request, sessions: Autowired[BrowserSessions]) 
         raise ended
     session = replace(allowing, id=sha256(form["code"].encode()).hexdigest()[:24])
     # It ends with the session at the identity provider, but its own logout leaves the browser logged in.
-    details = replace(await sessions.records.fetch_details(allowing.id), id_token="", replaced=(), stamped_id="")
+    details = replace(await sessions.records.fetch_details(allowing.id), id_token="", replaced=())
     sealed = await sessions.begin(session, request.headers.get("user-agent", "af"), details, once=True)
     if await sessions.resolve(carried) is None:  # a logout came while the new session was being stored
         raise ended

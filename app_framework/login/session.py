@@ -36,7 +36,7 @@ class Session:
         groups: the groups.
         attributes: the values to which cube rules refer.
         source: ``users`` for a user of this application, ``company`` for one of the identity provider.
-        id: a random text, and since 0.3 a stamp of the credentials, see `SessionStamps`.
+        id: a random text, and a stamp of the credentials, see `SessionStamps`.
         subject: the id of the user at the identity provider. Users of this application have none.
     """
 

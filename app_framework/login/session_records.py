@@ -56,7 +56,6 @@ class SessionDetails:
     provider_session: str = ""  # the id of the session at the identity provider (`sid`)
     rights: str = ""  # a digest of the groups and attributes that the identity provider has sent
     replaced: Sequence[str] = ()  # earlier sessions of the same browser, whose tabs may still have connections
-    stamped_id: str = ""  # for a session of 0.2, the id that it would have had since 0.3
 
     def to_bytes(self) -> bytes:
         """Return the value for the consensus store."""
@@ -193,7 +192,7 @@ class SessionRecords:
         if entry is None or entry.value != value:
             return False
         if details != SessionDetails():
-            await self.keep_details(record.id, details)
+            await self._keep_details(record.id, details)
         return True
 
     async def remove_expired(self) -> None:
@@ -220,7 +219,7 @@ class SessionRecords:
         """Return whether the time of a login is in the future, so that its session would last too long."""
         return self.clock.is_in_future(began_s - POSTDATED_S)
 
-    async def keep_details(self, id_: str, details: SessionDetails) -> None:
+    async def _keep_details(self, id_: str, details: SessionDetails) -> None:
         """Store the details of a session, unless it already has some."""
         await change_record(
             self._store, _build_details_key(id_), lambda known: known.value if known else details.to_bytes()

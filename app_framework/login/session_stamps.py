@@ -39,17 +39,15 @@ class SessionStamps:
         version = self._version_of(session.name, session.subject) or ""
         return SEPARATOR.join((random_id, self._application, _compute_stamp(key, random_id, version)))
 
-    def has_stamp(self, id_: str) -> bool:
-        """Return whether an id has a stamp. Those of 0.2 have none."""
-        return SEPARATOR in id_
-
     def is_own(self, id_: str) -> bool:
         """Return whether a node of this application has stamped an id."""
-        return id_.split(SEPARATOR)[1] == self._application
+        return id_.split(SEPARATOR)[1:2] == [self._application]
 
     def matches(self, key: SessionKey, id_: str, session: Session | SessionRecord) -> bool:
         """Return whether the user still has the credentials with which an id was stamped."""
         parts = id_.split(SEPARATOR, 2)
+        if len(parts) < 3:  # without a stamp, a changed password would not end the session
+            return False
         version = self._version_of(session.name, session.subject)
         return version is None or hmac.compare_digest(parts[2], _compute_stamp(key, parts[0], version))
 

@@ -264,7 +264,7 @@ def test_access_ends_with_a_change_in_the_directory_of_the_application(tmp_path:
 @pytest.mark.slow
 @pytest.mark.parametrize("change", [{"password": "a new password"}, {"groups": "interns"}], ids=["password", "groups"])
 def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[str, str]) -> None:
-    """Also one that release 0.2 began, and also if the change is undone. Other users stay logged in."""
+    """Also if the change is undone. Other users stay logged in, and a session without a stamp never counts."""
     with own_users.runner(tmp_path).run() as node, new_browser(node.addresses["http"]) as browser:
         sessions, forms = node[BrowserSessions], (ANA, {"name": "ben", "password": "ben-pass-1234"})
         cookies = [browser.post("/login", data=form, follow_redirects=False).cookies[sessions.cookie] for form in forms]
@@ -272,7 +272,7 @@ def test_a_changed_user_ends_the_sessions_for_good(tmp_path: Path, change: dict[
         asyncio.run(sessions.records.begin(SessionRecord(old.id, "ana", 0, old.ends_s), SessionDetails()))
         cookies.append(asyncio.run(sessions.key()).seal("session", old.to_document()))
     changed = {f"security.users.ana.{name}": value for name, value in change.items()}
-    for properties, expected in (({}, [200, 200, 200]), (changed, [401, 200, 401]), ({}, [401, 200, 401])):
+    for properties, expected in (({}, [200, 200, 401]), (changed, [401, 200, 401]), ({}, [401, 200, 401])):
         with own_users.runner(tmp_path, **properties).run() as node, new_browser(node.addresses["http"]) as client:
             sent = [{"cookie": f"{sessions.cookie}={cookie}", "accept": "*/*"} for cookie in cookies]
             assert [client.get("/cubes", headers=each).status_code for each in sent] == expected

@@ -21,7 +21,7 @@ class Cursor:
 
     Args:
         position: the values of the order and the id of the last document; empty before the first page.
-        statistics: those that define the ranks of an order by relevance. Cursors of 0.9 have none.
+        statistics: those that define the ranks of an order by relevance.
         has_gaps: whether the index lacked documents, which this page or an earlier one may have left out.
         start: for a search, the log id of the replica that has last read it, and the last change that it needs there.
     """

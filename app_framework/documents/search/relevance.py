@@ -18,7 +18,6 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from app_framework.documents.search.sql import Parameters
-from app_framework.documents.storage.database_file import PARTITION
 
 K1 = 1.2
 B = 0.75
@@ -109,14 +108,6 @@ class Ranking:
             f"ranks AS MATERIALIZED (SELECT document, -({' + '.join(terms)}) AS rank FROM counts) "
             "SELECT document, rank FROM ranks"
         )
-
-    def find_rank(self, connection: sqlite3.Connection, id_: object) -> float | None:
-        """Return the rank of a document; None if it is not a match."""
-        parameters = Parameters()
-        row = f"SELECT id FROM documents WHERE partition = {PARTITION} AND key = {parameters.bind(id_)}"
-        sql = f"SELECT rank FROM ({self.write_select(parameters)}) WHERE document = ({row})"
-        found = connection.execute(sql, parameters.values).fetchone()
-        return None if found is None else float(found[0])
 
 
 def _write_damping(statistics: TextStatistics, parameters: Parameters) -> str:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import sqlite3
 import threading
 import time
@@ -258,19 +257,14 @@ class DocumentAnswer:
         """Return the ranks that the first page has used, and record their statistics for the next page.
 
         Raises:
-            CursorExpiredError: the cursor has no statistics, and the ranks have moved.
+            CursorExpiredError: the cursor has no statistics.
         """
+        if self._after.position and self._after.statistics is None:
+            raise CursorExpiredError("it lacks the statistics by which the page before was ranked")
         words = parse_search(search)
         present = TextStatistics.read(self._connection, index.table, words)
         ranking = Ranking(index.table, words, self._after.statistics or present, present)
-        position = self._after.position
-        if position and self._after.statistics is None:  # it is from a node of 0.9
-            former, rest, id_ = position
-            rank = ranking.find_rank(self._connection, id_)
-            if rank is None or not isinstance(former, float) or not math.isclose(rank, former, rel_tol=1e-14):
-                raise CursorExpiredError("documents have changed since the page before, and with them all ranks")
-            position = (rank, rest, id_)
-        self._after = replace(self._after, position=position, statistics=ranking.wanted)
+        self._after = replace(self._after, statistics=ranking.wanted)
         return ranking
 
     def _count_conflicted(self) -> int:

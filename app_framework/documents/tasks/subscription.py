@@ -120,7 +120,7 @@ class ReadDocuments:
     def as_json(self) -> list[list[str | None]]:
         """Return the progress for a record or a token.
 
-        An empty range marks `start`. Nodes of 0.9 ignore it, but they would refuse a further field.
+        An empty range marks `start`. This form is stored, and nodes refuse a further field.
         """
         document: list[list[str | None]] = []
         for span in _split(self.spans, self.start):

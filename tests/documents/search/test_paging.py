@@ -117,20 +117,11 @@ def test_a_replica_with_other_statistics_continues_a_search(
         assert first + second + tickets.read(search="refund order", cursor=cursor)[0] == expected
 
 
-def test_a_cursor_without_statistics_holds_until_ranks_move(tickets: Tickets) -> None:
-    """Release 0.9 has returned such cursors, with SQLite's own rank."""
+def test_a_cursor_by_relevance_without_statistics_is_refused(tickets: Tickets) -> None:
     tickets.write(make_texts(random.Random(2), range(60)))
-    expected, _ = tickets.read(search="refund")
-    first, cursor = tickets.read(search="refund", limit=5)
-    with tickets.indexes.snapshot() as (connection, view):
-        table = view.find("Tickets", TEXT).table
-        (rank,) = connection.execute(f"SELECT rank FROM {table}('refund') ORDER BY rank LIMIT 1 OFFSET 4").fetchone()
-    released = encode([decode(cursor)[0], rank, "", first[-1]])
-    second, cursor = tickets.read(search="refund", limit=5, cursor=released)
-    tickets.write({"tickets/new": "other"})
-    assert first + second + tickets.read(search="refund", cursor=cursor)[0] == expected
+    _, cursor = tickets.read(search="refund", limit=5)
     with pytest.raises(CursorExpiredError, match="begin again"):
-        tickets.read(search="refund", cursor=released)
+        tickets.read(search="refund", cursor=encode(decode(cursor)[:-1]))
 
 
 def test_an_index_that_lacks_documents_gives_no_short_list_by_relevance(tickets: Tickets, tmp_path: Path) -> None:
