@@ -15,17 +15,16 @@ from app_framework.backup.errors import DamagedBackupError
 from app_framework.backup.labels import ID, Label, time_of
 from app_framework.backup.repository import NODES, Backup, BackupItem, BackupRepository
 from app_framework.backup.retention import find_unneeded
-from app_framework.backup.source import UPGRADED, is_file_kind
+from app_framework.backup.source import is_file_kind
+from app_framework.backup.upgrades import list_file_ids
 
 
 def group_former_files(labels: Sequence[Label]) -> dict[str, list[Label]]:
     """Return the backups of the files that the newest backup is not of, by file id. Disposable files are left out."""
     readable = [label for label in labels if not label.is_damaged]
-    # Up to 0.5, analytic databases had no id. A file that is as old as that continues their backups.
-    heir = next((label.file_id for label in readable if label.file_id.startswith(UPGRADED)), "")
     files = defaultdict(list)
-    for label in readable:
-        files[label.file_id or heir].append(label)
+    for file_id, label in zip(list_file_ids(readable), readable, strict=True):
+        files[file_id].append(label)
     return {id_: own for id_, own in files.items() if own[-1] != readable[-1] and not own[-1].is_disposable}
 
 

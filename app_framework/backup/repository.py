@@ -30,6 +30,7 @@ from app_framework.backup.labels import ID, LABEL, TIME, UNLABELLED, Label, sele
 from app_framework.backup.retention import find_unneeded
 from app_framework.backup.source import KIND, BackupContent, is_file_kind
 from app_framework.backup.storage import CONTENT, CONTENT_FILES, MANIFEST, UNFINISHED, BucketStorage, Storage
+from app_framework.backup.upgrades import adopt_labels
 from app_framework.errors import near_matches, plain_words
 
 FORMAT = 1
@@ -154,9 +155,7 @@ class BackupRepository:
 
     def list_labels(self, kind: str, name: str) -> list[Label]:
         """Return the labels of the backups of one item in this view, in their order."""
-        labels = self._read_labels(kind, name)
-        if any(not label.number for label in labels) and (owner := self._find_adopter()):
-            labels = [label if label.number else replace(label, installation=owner) for label in labels]
+        labels = adopt_labels(self._read_labels(kind, name), self._find_adopter)
         return [label for label in labels if self.lineage is None or label.installation in self.lineage]
 
     def _read_labels(self, kind: str, name: str) -> list[Label]:
