@@ -130,7 +130,7 @@ class TableBackups(BackupSource):
             return set()
         shared = self._databases.registry  # without a cluster, tables have a store of their own
         return await list_deleted_ids(
-            shared.known_entries if shared.is_in_cluster else self._tables._registry.store.entries
+            shared.known_entries if shared.is_in_cluster else self._tables.registry.store.entries
         )
 
     @override

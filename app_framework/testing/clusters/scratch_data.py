@@ -88,7 +88,7 @@ class ScratchData:
                     await storage.create(NAME, replication_factor=min(3, 1 + len(storage.other_nodes())))
                 self._cluster.note(f"created {what}")
             elif deletes:
-                (entry,) = await _get_registry(kind, storage).store.read([record.key])
+                (entry,) = await storage.registry.store.read([record.key])
                 self._deleted |= {record.id, find_live_id(entry)}
                 await storage.delete(NAME)
                 self._cluster.note(f"deleted {what}")
@@ -132,13 +132,9 @@ class ScratchData:
         return missing
 
 
-def _get_registry(kind: str, storage: Any) -> Any:
-    return storage._registry if kind == _TABLES else storage.registry
-
-
 async def _delete_all(kind: str, storage: Any, ids: list[str]) -> None:
     """Delete the present one, and the retained files of former ones, which the health of the node would name."""
-    registry = _get_registry(kind, storage)
+    registry = storage.registry
     for id_ in ids:
         await clear_revocation(registry.store, id_)
         await record_deletion(registry.store, id_)

@@ -99,7 +99,7 @@ def _list_membership_work(context: ApplicationContext, node: ClusterNode) -> Ite
 def _list_table_work(context: ApplicationContext) -> Iterator[str]:
     if (tables := find_component(context, "keyed_tables")) is None:
         return
-    yield from (f"waits for table {name!r}" for name in tables._declared if name not in tables.records)
+    yield from (f"waits for table {name!r}" for name in tables.declared if name not in tables.records)
     nodes = tables.nodes.possible()
     for name, record in tables.records.items():
         if not record.partitions:
