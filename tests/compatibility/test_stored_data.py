@@ -48,6 +48,8 @@ OUTDATED_FILES = {"0.6.0": ("frozen", "visits"), "0.7.0": ("frozen", "visits"), 
 """The files with other rows than their tables, which the release did not load again by default."""
 UNREAD_MONTH = "old/orders-00.csv"
 """An opened file that was a warning which nobody accepted. It is a question now, and the upgrade step answers it."""
+UNSTAMPED_SESSION = ".Cv4T4VCbIo1bcK3tE5RD-6ojlQZQPYyDE4dNPYXQSBg"
+"""The signature of the open session of 0.2. Its upgrade step is to log in again."""
 REMOVED_ROUTES = ("/studio/cubes/shop/queries",)
 """The paths of recorded requests that read no stored data, and that no node serves any more."""
 EXPIRED_KEYS = ("sent-twice", "deleted-twice")
@@ -582,6 +584,9 @@ def read_cases(folder: Path) -> list[dict[str, Any]]:
     cases = [json.loads(line) for line in (folder / "requests.txt").read_text(encoding="utf-8").splitlines()]
     assert cases
     cases = [case for case in cases if case.get("headers", {}).get("Idempotency-Key") not in EXPIRED_KEYS]
+    for case in cases:
+        if case.get("headers", {}).get("Cookie", "").endswith(UNSTAMPED_SESSION):
+            case.update(status=401, answer={})
     return [case for case in cases if case.get("path") not in REMOVED_ROUTES]
 
 
