@@ -299,8 +299,8 @@ class ClusterNode(ClusterService, ClusterFeatures):
         return await self._call(lambda agent: agent.stop_node(node, forward=forward))
 
     @override
-    async def peer_call(self, door: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
-        return await self._call(lambda agent: agent.peer_call(door, body, near=near))
+    async def peer_call(self, endpoint: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
+        return await self._call(lambda agent: agent.peer_call(endpoint, body, near=near))
 
     @override
     def status(self) -> Mapping[str, Any]:

@@ -56,11 +56,11 @@ class ClusterService(Protocol):
             NoQuorumError: no majority can be reached.
         """
 
-    async def peer_call(self, door: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
-        """Handle a call of another node to `POST /api/cluster/peer/{door}`, which is not for users.
+    async def peer_call(self, endpoint: str, body: Mapping[str, Any], *, near: bool = True) -> Mapping[str, Any]:
+        """Handle a call of another node to `POST /api/cluster/peer/{endpoint}`, which is not for users.
 
         Args:
-            door: ``join``, ``invite`` or ``hello``.
+            endpoint: ``join``, ``invite`` or ``hello``.
             body: the call.
             near: whether the call comes from this machine. Without a secret, calls of other machines are refused.
 

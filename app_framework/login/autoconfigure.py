@@ -152,7 +152,7 @@ class LoginAutoConfiguration:
             own = session.roles if session.source == USERS else ()  # those of the provider's users follow the groups
             roles = {*own, *properties.roles_of_groups(session.groups)}
             principal = Principal.of(session.name, roles, session.groups, session.attributes)
-            return replace(principal, _account=name_account(session.subject)) if session.subject else principal
+            return replace(principal, account=name_account(session.subject)) if session.subject else principal
 
         def version_of(name: str, subject: str) -> str | None:
             if not subject:

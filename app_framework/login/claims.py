@@ -72,7 +72,7 @@ class ClaimMapping:
         attributes = {attribute: _read_claim_values(claims, attribute, name) for attribute in settings.attributes}
         principal = Principal.of(name, self._security.roles_of_groups(groups), groups, attributes)
         account = name_account(subject) if subject else f"client {(client, name)!r}"
-        return replace(principal, _account=account)
+        return replace(principal, account=account)
 
     def _check_email(self, claims: Mapping[str, Any], name: str) -> None:
         """Refuse an address that anybody could have typed in, and one of another domain."""

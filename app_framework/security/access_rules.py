@@ -173,9 +173,9 @@ class AccessRules:
                 rules.append(rule)
         return found
 
-    def with_actuator(self, doors: Iterable[AccessRule]) -> AccessRules:
+    def with_actuator(self, rules: Iterable[AccessRule]) -> AccessRules:
         """Return the same rules with other ones for the actuator."""
-        return self._with(actuator=doors)
+        return self._with(actuator=rules)
 
     def with_parts(self, parts: Callable[[str], Collection[str]]) -> AccessRules:
         """Return the same rules for a node whose query cubes read other cubes."""

@@ -45,16 +45,16 @@ class Audit:
     """Logs reads, writes, refused requests and administrative requests.
 
     Args:
-        doors: the access rules, which identify administrative requests.
+        rules: the access rules, which identify administrative requests.
         cubes: the names of the cubes whose reads are logged; None for all cubes.
         writes: whether changes of data are logged.
     """
 
     def __init__(
-        self, doors: AccessRules | None = None, cubes: Collection[str] | None = (), *, writes: bool = True
+        self, rules: AccessRules | None = None, cubes: Collection[str] | None = (), *, writes: bool = True
     ) -> None:
         self._writes = writes
-        self._rules = doors or AccessRules()
+        self._rules = rules or AccessRules()
         self._cubes = cubes
 
     def administers(self, method: str, path: str) -> bool:

@@ -316,4 +316,4 @@ def _compute_session_version(user: User) -> str:
 
 def _build_principal(known: User | Token) -> Principal:
     principal = Principal.of(known.name, known.roles, known.groups, known.attributes)
-    return replace(principal, _account=f"token {known.name}") if isinstance(known, Token) else principal
+    return replace(principal, account=f"token {known.name}") if isinstance(known, Token) else principal

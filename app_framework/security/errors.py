@@ -38,24 +38,24 @@ class UnauthenticatedError(UserError):
         name: the claimed name, for the audit log, if such a user exists. Otherwise it is empty, because users sometimes
             type their password in place of the name.
         needs: the role that the request needs, if known.
-        door: the method and the path; set together with `needs`.
+        endpoint: the method and the path; set together with `needs`.
     """
 
     code = "UNAUTHENTICATED"
     field = "Authorization"
     tenant = ""  # of a refused viewer, for the audit log
 
-    def __init__(self, reason: str, name: str = "", *, needs: str | None = None, door: str = "") -> None:
+    def __init__(self, reason: str, name: str = "", *, needs: str | None = None, endpoint: str = "") -> None:
         self.reason = reason
         self.name = name
         self.needs = needs
-        self.door = door
+        self.endpoint = endpoint
         super().__init__(reason)
 
     def __str__(self) -> str:
         if self.needs is not None:
             return (
-                f"{self.reason}: {self.door} needs the role {self.needs!r}; "
+                f"{self.reason}: {self.endpoint} needs the role {self.needs!r}; "
                 "send the name and password of a user who has it (Basic), or such a token (Bearer)"
             )
         return f"{self.reason}; send the name and password of a user (Basic) or a token (Bearer)"
@@ -76,30 +76,30 @@ class ForbiddenError(UserError):
         name: the name of the user or token.
         needs: the missing role.
         roles: the roles of the user or token.
-        door: the method and the path.
+        endpoint: the method and the path.
     """
 
     code = "FORBIDDEN"
     field = "Authorization"
     tenant = ""  # of a refused viewer, for the audit log
 
-    def __init__(self, name: str, needs: str, roles: Collection[str], door: str) -> None:
+    def __init__(self, name: str, needs: str, roles: Collection[str], endpoint: str) -> None:
         self.name = name
         self.needs = needs
         self.roles = tuple(sorted(roles))
-        self.door = door
-        super().__init__(name, needs, self.roles, door)
+        self.endpoint = endpoint
+        super().__init__(name, needs, self.roles, endpoint)
 
     def __str__(self) -> str:
         has = f"has {', '.join(self.roles)}" if self.roles else f"has none: {ROLELESS}"
-        return f"{self.door} needs the role {self.needs!r}, and {self.name!r} {has}"
+        return f"{self.endpoint} needs the role {self.needs!r}, and {self.name!r} {has}"
 
 
 class MissingRoleError(ForbiddenError):
     """Raised when the role of a request is missing. A user without any role learns which groups have arrived."""
 
-    def __init__(self, principal: Principal, needs: str, door: str) -> None:
-        super().__init__(principal.name, needs, principal.roles, door)
+    def __init__(self, principal: Principal, needs: str, endpoint: str) -> None:
+        super().__init__(principal.name, needs, principal.roles, endpoint)
         self._groups = principal.groups
 
     def __str__(self) -> str:
@@ -121,12 +121,12 @@ def describe_groups(groups: Collection[str]) -> str:
 class MissingGroupError(ForbiddenError):
     """Raised when an authenticated user is in none of the groups that a request needs."""
 
-    def __init__(self, name: str, groups: Collection[str], door: str) -> None:
-        super().__init__(name, "", (), door)
+    def __init__(self, name: str, groups: Collection[str], endpoint: str) -> None:
+        super().__init__(name, "", (), endpoint)
         self.groups = tuple(sorted(groups))
 
     def __str__(self) -> str:
-        return f"{self.door} is for the group {' or '.join(self.groups)}, and {self.name!r} is not in it"
+        return f"{self.endpoint} is for the group {' or '.join(self.groups)}, and {self.name!r} is not in it"
 
 
 class ViewerRouteError(ForbiddenError):
@@ -134,23 +134,23 @@ class ViewerRouteError(ForbiddenError):
 
     closed_to_viewers = True
 
-    def __init__(self, name: str, door: str, needs: str = "") -> None:
-        super().__init__(name, needs or "reader", (), door)
+    def __init__(self, name: str, endpoint: str, needs: str = "") -> None:
+        super().__init__(name, needs or "reader", (), endpoint)
         self._rule = f", because an access rule requires the role {needs!r}" if needs else ""
 
     def __str__(self) -> str:
-        return f"{self.door} is closed to viewers{self._rule}"
+        return f"{self.endpoint} is closed to viewers{self._rule}"
 
 
 class RestrictedDataError(ForbiddenError):
     """Raised when a user whom a cube rule restricts asks for the data behind the cube. It does not name the cube."""
 
-    def __init__(self, name: str, door: str) -> None:
-        super().__init__(name, "admin", (), door)
+    def __init__(self, name: str, endpoint: str) -> None:
+        super().__init__(name, "admin", (), endpoint)
 
     def __str__(self) -> str:
         return (
-            f"{self.door} reaches data that security.cube-rules restrict for {self.name!r}. It needs a cube rule"
+            f"{self.endpoint} reaches data that security.cube-rules restrict for {self.name!r}. It needs a cube rule"
             " without `where` and `hide`, the role 'admin', or an access rule that opens it"
         )
 
@@ -162,7 +162,7 @@ class RestrictedChangeError(ForbiddenError):
         super().__init__("", "", (), subject)
 
     def __str__(self) -> str:
-        return f"security.cube-rules show you only a part of this data, so you cannot change {self.door}."
+        return f"security.cube-rules show you only a part of this data, so you cannot change {self.endpoint}."
 
 
 @dataclass(eq=False)

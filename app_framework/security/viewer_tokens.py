@@ -87,7 +87,7 @@ class ViewerTokens:
         payload, _, proof = token.removeprefix(_PREFIX).partition(".")
         if not any(secret.verify(self._purpose, payload.encode(), proof) for secret in self._secrets):
             return None
-        return replace(Principal.viewer(**json.loads(decode_base64url(payload))), _is_issued=True)
+        return replace(Principal.viewer(**json.loads(decode_base64url(payload))), is_issued=True)
 
     def __repr__(self) -> str:
         return "<ViewerTokens>"

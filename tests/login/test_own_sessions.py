@@ -15,8 +15,8 @@ from app_framework.web.autoconfigure import WebAutoConfiguration
 
 pytestmark = pytest.mark.promise
 USER = Principal.of("carl", ["reader"])
-TOKEN = replace(USER, _account="token carl")
-ACCOUNT = replace(USER, _account=name_account("u1"))
+TOKEN = replace(USER, account="token carl")
+ACCOUNT = replace(USER, account=name_account("u1"))
 
 
 @pytest.fixture

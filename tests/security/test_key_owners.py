@@ -28,7 +28,7 @@ async def claim(seat: str, tables: Autowired[AsyncTables]) -> None:
 
 @pytest.mark.promise
 def test_a_user_differs_from_a_token_of_the_same_name_and_from_nobody():
-    users = [ANA, replace(ANA, _account="token ana"), replace(ANA, name="token ana"), replace(ANA, name="nobody"), None]
+    users = [ANA, replace(ANA, account="token ana"), replace(ANA, name="token ana"), replace(ANA, name="nobody"), None]
     assert len({identify_user(user) for user in users}) == len(users)
     assert identify_user(NoUser.APPLICATION) == identify_user(None)
 

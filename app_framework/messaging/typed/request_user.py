@@ -49,9 +49,9 @@ def read_user(headers: Mapping[str, str]) -> Principal | NoUser | None:
             frozenset(fields["roles"]),
             frozenset(fields["groups"]),
             {name: tuple(values) for name, values in fields["attributes"].items()},
-            _account=fields["account"],
-            _tenant=fields["tenant"],
-            _time_zone=fields["time_zone"],
+            account=fields["account"],
+            tenant=fields["tenant"],
+            time_zone=fields["time_zone"],
         )
     except (AttributeError, KeyError, TypeError, ValueError):
         return NoUser.UNKNOWN

@@ -466,21 +466,21 @@ class Asked:
         return max(self.nodes.values(), default=0)
 
     @classmethod
-    def of(cls, passages: Iterable[TranscriptEntry], asker: str, doors: Mapping[str, str]) -> Asked:
+    def of(cls, passages: Iterable[TranscriptEntry], asker: str, subjects: Mapping[str, str]) -> Asked:
         """Return the traffic in a part of a transcript.
 
         Args:
             passages: the messages since the start of the query.
             asker: the name of the query node.
-            doors: the data node of each subject that receives queries.
+            subjects: the data node of each subject that receives queries.
         """
         nodes: dict[str, int] = {}
         sizes: dict[str, int] = {}
         for entry in passages:
             if entry.outcome != "delivered":
                 continue
-            if entry.sender == asker and entry.subject in doors:
-                nodes[doors[entry.subject]] = nodes.get(doors[entry.subject], 0) + 1
+            if entry.sender == asker and entry.subject in subjects:
+                nodes[subjects[entry.subject]] = nodes.get(subjects[entry.subject], 0) + 1
             elif entry.receiver == asker and entry.subject.startswith("_INBOX."):
                 sizes[entry.sender] = sizes.get(entry.sender, 0) + entry.size_bytes
         return cls(nodes, {node: size for node, size in sizes.items() if node in nodes})
