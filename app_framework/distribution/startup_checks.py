@@ -18,11 +18,12 @@ from app_framework.distribution.definition import (
     problems_of,
     unruled_data_cubes,
 )
+from app_framework.distribution.discovery.contribution_validator import Refusal
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
 from app_framework.distribution.part_words import reword_problems
 from app_framework.distribution.placement.tables import refuse_table
-from app_framework.distribution.protocol.contribution import Contribution, Refusal
+from app_framework.distribution.protocol.contribution import Contribution
 from app_framework.errors import near_matches
 from app_framework.olap.cube import Cube
 

@@ -21,6 +21,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from app_framework._internal.result_warnings import ResultWarning, describe_warnings
+from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.errors import NoSuchNameError, ServiceUnavailableError, UserError, with_near
 
@@ -32,6 +33,8 @@ UNKNOWN_MEASURE = "UNKNOWN_MEASURE"
 UNKNOWN_LEVEL = "UNKNOWN_LEVEL"
 UNKNOWN_BRANCH = "UNKNOWN_BRANCH"
 UNKNOWN_VERSION = "UNKNOWN_VERSION"
+
+UNCORRECTABLE = "the aggregate cannot be corrected"
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,3 +209,8 @@ def refuse_fresh(branch: str) -> QueryError:
     """Return the error for `fresh` in a branch that stays at its version."""
     text = f"branch {branch!r} does not follow master, so it follows no source. Leave out `fresh` or `branch`."
     return QueryError.of([QueryProblem(INVALID_QUERY, "fresh", text)])
+
+
+def is_uncorrectable(error: BaseException) -> bool:
+    """Return whether a statement failed because an aggregate cannot give its result."""
+    return isinstance(error, EngineError) and UNCORRECTABLE in error.reason

@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from app_framework.olap.model import cube_model
+from app_framework.olap.model import cube_description
 from app_framework.studio.periods.coverage import Coverage
 from app_framework.testing import ContextRunner
 from tests.studio.shop import AUTO
@@ -61,7 +61,7 @@ def test_an_overview_has_numbers_that_have_a_total_and_levels_that_are_not_ident
 def test_lists_of_cubes_do_not_describe_each_cube(runner: ContextRunner, monkeypatch: pytest.MonkeyPatch) -> None:
     """With 50 cubes of 300 measures, that takes more than a second."""
     with runner.run() as context, httpx.Client(base_url=context.addresses["http"], timeout=60) as client:
-        monkeypatch.delattr(cube_model, "describe_model")
+        monkeypatch.delattr(cube_description, "describe_model")
         assert "4 dimensions \u00b7 6 measures" in client.get("/studio").text
         assert client.get("/studio/cubes").headers["location"] == "/studio/cubes/orders/overview"
 

@@ -10,9 +10,8 @@ import pytest
 from app_framework.database.engine.engine_pool import EnginePool
 from app_framework.olap import CellSet, CubeQuery
 from app_framework.olap.execution.fetching import Fetching
-from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
-from app_framework.olap.partial.plan_splitter import Split
+from app_framework.olap.partial.plan_splitter import ApplicationPart, Split
 from app_framework.testing import DistributionTestHelper, WrongAnswerError, verify
 from app_framework.testing.cubes.verification import waiting
 from app_framework.testing.nodes.distribution_nodes import QueryNode

@@ -25,6 +25,7 @@ from app_framework.distribution.checks.digest_reader import DigestReader
 from app_framework.distribution.checks.digests import weigh
 from app_framework.distribution.checks.fact_audit import FactAudit
 from app_framework.distribution.checks.uncounted_rows import UncountedRows
+from app_framework.distribution.discovery.contribution_validator import DUPLICATE_MEMBER, Refusal
 from app_framework.distribution.discovery.liveness import (
     AnnouncementReceived,
     ContributionVersion,
@@ -63,13 +64,7 @@ from app_framework.distribution.errors import (
     TooManyMembersError,
 )
 from app_framework.distribution.placement.copies import find_faults
-from app_framework.distribution.protocol.contribution import (
-    DUPLICATE_MEMBER,
-    Announcement,
-    Contribution,
-    DataCubeId,
-    Refusal,
-)
+from app_framework.distribution.protocol.contribution import Announcement, Contribution, DataCubeId
 from app_framework.distribution.protocol.data_cube_client import DataCubeClient, QueryCubeContext
 from app_framework.distribution.querying.routing import sort_members
 from app_framework.errors import FrameworkError, UserError

@@ -7,7 +7,7 @@ that all rows have reached. That is the lowest of the data cubes, but a replica 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from app_framework.database.versions.branches import MASTER
@@ -16,16 +16,16 @@ from app_framework.distribution.checks.digests import MARKER, request_digest
 from app_framework.distribution.discovery.view import View, check_discovered, missing_record
 from app_framework.distribution.errors import DataNodeUnavailableError
 from app_framework.distribution.protocol.data_cube_client import DataCubeFailedError
+from app_framework.distribution.querying.defaults import Defaults
 from app_framework.distribution.querying.member_finder import MemberFinder, reads_published
 from app_framework.distribution.querying.scatter_gather import all_of, missing_in, requested_versions
 from app_framework.olap.execution.slice_defaults import NoDefaultError, resolve_defaults
 from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.dimension import Hierarchy, Level, MaxDefault, place_of
 from app_framework.olap.partial.paths import members_of
-from app_framework.olap.partial.plan_splitter import Default, restrictions_of
+from app_framework.olap.partial.plan_splitter import restrictions_of
 
 if TYPE_CHECKING:
-    from app_framework._internal.result_warnings import ResultWarning
     from app_framework.distribution.protocol.contribution import Contribution
     from app_framework.distribution.querying.routing import RoutingTable
     from app_framework.olap.planner.plan import QueryPlan
@@ -33,22 +33,6 @@ if TYPE_CHECKING:
 
 Reached = Mapping[str, Any]
 """The member that each data cube has reached, by id; None if it has none."""
-
-
-@dataclass(slots=True)
-class Defaults:
-    """The default members of one query."""
-
-    members: dict[str, object] = field(default_factory=dict)  # by the full name of the level
-    lagging: set[str] = field(default_factory=set)  # the data cubes that may lack rows of these, by id
-    missing: list[ResultWarning] = field(default_factory=list)  # the nodes without which a partial result has chosen
-
-    @property
-    def choose(self) -> Default:
-        """The function that gives the default member of a slicing hierarchy."""
-        return lambda hierarchy: (
-            hierarchy.default if hierarchy.has_fixed_default else self.members.get(hierarchy.levels[0].full_name)
-        )
 
 
 @dataclass(frozen=True, slots=True)

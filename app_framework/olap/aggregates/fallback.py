@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from app_framework.olap.execution.attempt import UNCORRECTABLE
+from app_framework.olap.errors import UNCORRECTABLE
 
 CANCELLATION_MAX = 256
 """Removed doubles may be so many times as large as the remaining sum, which costs it 8 of its 53 bits."""

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.errors import ResultTooLargeError
+from app_framework.olap.errors import is_uncorrectable
 
 if TYPE_CHECKING:
     from app_framework.olap.aggregates.aggregate import Aggregate
 
 T = TypeVar("T")
-UNCORRECTABLE = "the aggregate cannot be corrected"
 
 
 @dataclass(slots=True)
@@ -53,8 +53,3 @@ class Attempt:
 def _may_be_caused_by_rewrite(error: EngineError | ResultTooLargeError) -> bool:
     """Return whether memory ran out or a value was refused, such as one that a commit added outside of a bitmap."""
     return error.kind == "value" if isinstance(error, EngineError) else error.limit is None
-
-
-def is_uncorrectable(error: BaseException) -> bool:
-    """Return whether a statement failed because an aggregate cannot give its result."""
-    return isinstance(error, EngineError) and UNCORRECTABLE in error.reason

@@ -14,13 +14,8 @@ from app_framework._internal.concurrency.shared_places import NoPlaceError, Shar
 from app_framework._internal.system.machine import raise_file_limit
 from app_framework.boot import Lifecycle, Metrics
 from app_framework.errors import UserError
+from app_framework.olap.http.stream_settings import StreamSettings
 from app_framework.web.access import access_of, principal_of
-from app_framework.web.defaults import (
-    STREAM_CONNECTIONS_MAX,
-    STREAM_MESSAGE_BYTES_MAX,
-    STREAM_QUERIES_MAX,
-    STREAM_SEND_TIMEOUT_S,
-)
 from app_framework.web.errors import StoppingError, TooManyFollowedError
 from app_framework.web.serving.server import PHASE as SERVER_PHASE
 
@@ -37,16 +32,6 @@ STOP_S = 2.0
 FILES_PER_CONNECTION = 7
 """A page holds its WebSocket, and for a while after each load the six connections that a browser opens to a host."""
 OTHER_FILES = 1_024
-
-
-@dataclass(frozen=True, slots=True)
-class StreamSettings:
-    """The limits of connections."""
-
-    connections_max: int = STREAM_CONNECTIONS_MAX  # the most open connections
-    queries_max: int = STREAM_QUERIES_MAX  # the most queries of one connection
-    message_bytes_max: int = STREAM_MESSAGE_BYTES_MAX  # the largest message from a client
-    send_timeout_s: float = STREAM_SEND_TIMEOUT_S  # the time that a client has to receive a message
 
 
 @dataclass(eq=False, repr=False)

@@ -15,7 +15,7 @@ from app_framework.olap.planner.cells import ConditionWriter, RowSource, sort_ke
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
-    from app_framework.olap.partial.executor import BoundCuboid
+    from app_framework.olap.partial.bound_cuboid import BoundCuboid
     from app_framework.olap.partial.paths import Paths
 
 _PATHS = "##known paths"

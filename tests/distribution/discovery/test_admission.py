@@ -7,10 +7,11 @@ from collections.abc import Sequence
 import pytest
 from hypothesis import given, settings, strategies as st
 
+from app_framework.distribution.discovery.contribution_validator import Refusal
 from app_framework.distribution.discovery.view import Topology
 from app_framework.distribution.model.model_publisher import Concealment
 from app_framework.distribution.model.published_model import PublishedModel
-from app_framework.distribution.protocol.contribution import Contribution, DataCubeId, Refusal
+from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
 from app_framework.testing import GoldenFiles
 from tests.distribution.published import SHOP_DIMENSIONS, a_contribution, an_outline
 from tests.examples import examples

@@ -20,10 +20,9 @@ from app_framework.distribution.model.model_publisher import Concealment, publis
 from app_framework.distribution.model.published_model import PublishedModel
 from app_framework.olap import AGGREGATIONS, Cube, CubeQuery
 from app_framework.olap.model.cube_model import CubeModel
-from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.executor import PartialExecutor
-from app_framework.olap.partial.plan_splitter import split
+from app_framework.olap.partial.plan_splitter import ApplicationPart, split
 from app_framework.olap.partial.query import PartialAnswer, PartialQuery
 from app_framework.olap.planner.plan import plan_query
 from tests.examples import examples

@@ -20,7 +20,8 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from app_framework.boot import ApplicationContext, Metrics
 from app_framework.olap import Manager
 from app_framework.olap.continuous.service import AnswerMessage, FollowLimits
-from app_framework.olap.http.streams import CubeStreams, StreamSettings
+from app_framework.olap.http.stream_settings import StreamSettings
+from app_framework.olap.http.streams import CubeStreams
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web import WebApp

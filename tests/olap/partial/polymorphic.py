@@ -19,10 +19,9 @@ from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.execution.slice_defaults import resolve_defaults
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.dimension import Hierarchy
-from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.executor import PartialExecutor
-from app_framework.olap.partial.plan_splitter import ApplicationModel, Replication, project, split
+from app_framework.olap.partial.plan_splitter import ApplicationModel, ApplicationPart, Replication, project, split
 from app_framework.olap.partial.query import PartialAnswer, PartialCuboid, PartialQuery
 from app_framework.olap.planner.plan import plan_query
 from tests.olap.shared_databases import SharedDatabases

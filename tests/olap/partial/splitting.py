@@ -13,11 +13,10 @@ from app_framework.database import Database
 from app_framework.olap import CellSet, Cube, CubeDefinition, CubeQuery
 from app_framework.olap.execution.slice_defaults import resolve_defaults
 from app_framework.olap.model.dimension import Level
-from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.distinct import KnownDictionaries
 from app_framework.olap.partial.executor import PartialExecutor
-from app_framework.olap.partial.plan_splitter import split
+from app_framework.olap.partial.plan_splitter import ApplicationPart, split
 from app_framework.olap.partial.query import PartialAnswer, PartialQuery
 from tests.olap.generated_cube import database
 from tests.olap.shared_databases import SharedDatabases

@@ -9,10 +9,9 @@ import pytest
 
 from app_framework.database import Database
 from app_framework.olap import Cube, CubeQuery
-from app_framework.olap.partial.arrangement import ApplicationPart
 from app_framework.olap.partial.cell_merger import CellMerger
 from app_framework.olap.partial.executor import PartialExecutor, bind, write_frame
-from app_framework.olap.partial.plan_splitter import Split, split
+from app_framework.olap.partial.plan_splitter import ApplicationPart, Split, split
 from app_framework.olap.partial.query import PartialQuery
 from app_framework.olap.planner.cells import BaseRows
 from app_framework.testing import GoldenFiles

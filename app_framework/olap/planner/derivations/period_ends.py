@@ -46,7 +46,8 @@ from app_framework.olap.planner.derivations.demand import (
     write_is_grouping,
 )
 from app_framework.olap.planner.derivations.ignored_filters import find_left_filters
-from app_framework.olap.planner.derivations.own_calendars import OwnLevels, mask_foreign_cells
+from app_framework.olap.planner.derivations.own_calendars import mask_foreign_cells
+from app_framework.olap.planner.derivations.own_levels import OwnLevels
 from app_framework.olap.planner.running_totals import is_running_total
 from app_framework.olap.planner.windows import has_value
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.olap.model.cube_model import Measure
-from app_framework.olap.model.dimension import POSITION, ElementLevel, list_kept_members, shown
+from app_framework.olap.model.dimension import POSITION, ElementLevel, list_kept_members
 from app_framework.olap.planner.cells import AggregatedCells, ConditionWriter, columns_of, indented
 from app_framework.olap.planner.cuboids import GROUPING
 from app_framework.olap.planner.requirements import asked_groupings
@@ -29,15 +29,11 @@ _CELLS = quote("#arrays")
 
 
 @dataclass(frozen=True, slots=True)
-class Unnesting:
-    """The step from cells with arrays to the rows of a result."""
+class UnnestingWriter:
+    """Writes the step from cells with arrays to the rows of a result."""
 
     elements: ElementLevel
     result: QueryPlan  # has the keys, the conditions on positions, and everything that chooses and sorts rows
-
-    def __str__(self) -> str:
-        where = " and ".join(map(shown, self.result.conditions))
-        return f"Unnest {self.elements.level.full_name} = elements of {self.elements.of}{where and f' where {where}'}"
 
     def write(self, cells: str, measures: Sequence[Measure], where: ConditionWriter) -> str:
         """Write the rows, given the query for the cells and their measures. `where` has the values of that query."""
@@ -101,9 +97,3 @@ def _write_groupings(groupings: Iterable[int], place: int, position: str) -> str
         f"SELECT * REPLACE (CAST(CASE {bits} {cases} END AS BIGINT) AS {bits}), {position} AS {POSITION}"
         f" FROM {_CELLS} WHERE {_CELLS}.{bits} IN ({', '.join(map(str, by_own))})"
     )
-
-
-def take_element(measure: Measure) -> Measure:
-    """Return a measure as a column of the unnested rows, where an array has become one of its elements."""
-    kind = measure.type.element if measure.type.family == "array" else measure.type
-    return Measure(measure.name, measure.kind, measure.text, kind, measure.partial, format=measure.format)
