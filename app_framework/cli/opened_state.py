@@ -19,7 +19,7 @@ from app_framework._internal.system.files import rename_over
 from app_framework._internal.system.user_folders import find_user_folder
 from app_framework.boot import bean, configuration
 from app_framework.database import Database
-from app_framework.files.source_file import is_remote
+from app_framework.files.file_names import is_remote
 from app_framework.inference.application import InferredApplication
 from app_framework.inference.files.data_files import OpenedTables, open_tables, table_name
 from app_framework.inference.files.file_choices import FileChoice

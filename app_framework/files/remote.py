@@ -20,13 +20,7 @@ from urllib.request import getproxies, proxy_bypass
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.files.compression import DISK_SHARE, PIECE_BYTES
 from app_framework.files.errors import FetchError, FileRefusedError
-from app_framework.files.source_file import (
-    FolderValues,
-    folder_values,
-    has_cut_password,
-    is_job_file,
-    shown_address,
-)
+from app_framework.files.file_names import FolderValues, folder_values, has_cut_password, is_job_file, shown_address
 from app_framework.files.web_address import open_address
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from app_framework.inference.files.known_tables import NO_NAMES, EarlierNames
 from app_framework.inference.main_date import guess_main_date
 from app_framework.inference.main_table import choose_main_table
 from app_framework.inference.model import InferredCube, ReferredTable, TableRoles, infer_cube
-from app_framework.inference.opened.column_types import ConvertingReader
 from app_framework.inference.opened.conversions import Conversion
+from app_framework.inference.opened.converting_reader import ConvertingReader
 from app_framework.inference.profile import Reader, TableProfile, profile_table
 from app_framework.inference.references import (
     PATH_LENGTH_MAX,

@@ -24,7 +24,7 @@ from app_framework.inference.files.data_files import OpenedTables
 from app_framework.inference.files.file_level import hide_file_column
 from app_framework.inference.files.known_tables import NO_NAMES
 from app_framework.inference.files.saved_files import find_saved_files
-from app_framework.inference.opened.column_types import ConvertingReader
+from app_framework.inference.opened.converting_reader import ConvertingReader
 from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.profile import Reader, profile_table
 from app_framework.inference.roles import find_roles

@@ -29,19 +29,6 @@ def add_columns(
         orders = declared[table.table.profile.name].orders
         for role in table.table.roles.values():
             adder.add(table, role, orders.get(role.column.name, ()))
-    for table in referred:
-        if table.title != table.clipped_title:
-            _add_clipped_names(cube, table)
-
-
-def _add_clipped_names(cube: InferredCube, table: ReferredTable) -> None:
-    """Keep the names that earlier releases gave to the levels of a table as aliases, for the queries that use them."""
-    levels = cube.definition.levels
-    taken = {*cube.measures, *(level.name for level in levels)}
-    for level in levels:
-        alias = table.clipped_title + level.name.removeprefix(table.title)
-        if level.name.startswith(f"{table.title}_") and "." in level.text and alias not in taken:
-            cube.aliases.setdefault(alias, [level.name])
 
 
 class _ColumnAdder:

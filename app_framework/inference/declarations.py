@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from app_framework.database.engine.zone_rules import is_time_zone
 from app_framework.database.model.schema import Table
+from app_framework.files.file_names import is_remote
 from app_framework.files.formats import format_of_files
-from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_heads import read_head
 from app_framework.inference.profile import TableProfile
 

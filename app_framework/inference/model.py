@@ -166,13 +166,9 @@ class ReferredTable:
     def title(self) -> str:
         """The name of its rows: `nation`, or `customer_nation` if suppliers have nations, too."""
         title = "_".join(map(name_row, self._title_path))
-        clipped = {*self.clipped_title.casefold().split("_")} - {*title.casefold().split("_")}
-        return self.clipped_title if any(word in self.earlier_words for word in clipped) else title
-
-    @property
-    def clipped_title(self) -> str:
-        """The title that earlier releases gave it, such as `customer_statu`."""
-        return "_".join(map(singular, self._title_path))
+        former = "_".join(map(singular, self._title_path))  # stored work may use titles such as `customer_statu`
+        clipped = {*former.casefold().split("_")} - {*title.casefold().split("_")}
+        return former if any(word in self.earlier_words for word in clipped) else title
 
     @property
     def _title_path(self) -> Path:

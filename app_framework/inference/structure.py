@@ -11,7 +11,7 @@ from app_framework.errors import near_matches
 from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, build_application
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.main_table import choose_main_table
-from app_framework.inference.opened.column_types import ConvertingReader
+from app_framework.inference.opened.converting_reader import ConvertingReader
 from app_framework.inference.references import FoundReference, reach_tables
 
 

@@ -14,13 +14,8 @@ from app_framework.inference.application import INFERENCE_S_MAX
 from app_framework.inference.column_words import caption
 from app_framework.inference.corrections import CorrectionError, FieldSettings, correct_cube, list_fields
 from app_framework.inference.main_date import NO_DATE, choose_main_date
-from app_framework.inference.opened.column_types import (
-    ColumnKey,
-    convert_fields,
-    correct_types,
-    describe_type,
-    list_conversions,
-)
+from app_framework.inference.opened.column_types import convert_fields, correct_types, describe_type, list_conversions
+from app_framework.inference.opened.converting_reader import ColumnKey
 from app_framework.inference.opened.currency_guards import CurrencyColumn, guard_amounts
 from app_framework.inference.opened.join_keys import JoinKeys
 from app_framework.inference.own_fields import OwnDefinition, PageFormula, add_own_fields, describe_field, list_owners

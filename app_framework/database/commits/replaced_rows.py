@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 from app_framework._internal.tabular.quoting import ROW_NUMBER, names, quote
 from app_framework._internal.tabular.version_columns import FROM, ID, TO
 from app_framework.database.commits.key_index import KeyIndexes, KeyQuery, has_rowids
-from app_framework.database.versions.branches import NO_ROW, match_rows
+from app_framework.database.versions.branch_view import match_rows
+from app_framework.database.versions.branches import NO_ROW
 from app_framework.database.versions.history import present_rows, removed_rows, write_rowids
 
 if TYPE_CHECKING:

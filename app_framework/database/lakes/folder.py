@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from app_framework._internal.system.files import read_url_path
 from app_framework.database.model.source import shown
 from app_framework.files.errors import FileRefusedError
+from app_framework.files.file_names import is_remote, shown_address
 from app_framework.files.formats import LakeFormat
-from app_framework.files.source_file import is_remote, shown_address
 
 if TYPE_CHECKING:
     from pyarrow.fs import S3FileSystem

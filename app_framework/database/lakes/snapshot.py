@@ -16,7 +16,7 @@ from app_framework._internal.installation import FRAMEWORK, install_command
 from app_framework._internal.system.authorities import describe_certificate_error
 from app_framework.database.versions.receipt import Receipt
 from app_framework.files.errors import FileRefusedError
-from app_framework.files.source_file import shown_address
+from app_framework.files.file_names import shown_address
 
 if TYPE_CHECKING:
     import pyarrow as pa

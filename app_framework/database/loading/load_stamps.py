@@ -16,7 +16,8 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source, fingerprint
 from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.database.versions.version import META
-from app_framework.files.source_file import SourceFile, is_remote, shown_address
+from app_framework.files.file_names import is_remote, shown_address
+from app_framework.files.source_file import SourceFile
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -12,9 +12,9 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown, unescape
+from app_framework.files.file_names import is_remote, shown_address
 from app_framework.files.formats import FORMATS, LAKES, FileFormat, format_of_files
 from app_framework.files.settings import FileSettings
-from app_framework.files.source_file import is_remote, shown_address
 
 _logger = logging.getLogger("app_framework.database.setting_checks")
 

@@ -18,7 +18,8 @@ from app_framework._internal.tabular.version_columns import ID
 from app_framework.database.errors import BranchConflictError
 from app_framework.database.model.changes import Condition
 from app_framework.database.versions.branch_differences import Difference, compare_rows, has_any, pick_rows
-from app_framework.database.versions.branches import NO_ROW, match_rows, write_equality
+from app_framework.database.versions.branch_view import match_rows
+from app_framework.database.versions.branches import NO_ROW, write_equality
 from app_framework.database.versions.history import number_rows, present_rows
 from app_framework.database.versions.version import META
 

@@ -15,7 +15,7 @@ from app_framework.database.versions.history import DataView, present_rows, rows
 if TYPE_CHECKING:
     from app_framework._internal.tabular.rows import Row
     from app_framework.database import Database
-    from app_framework.database.versions.branches import BranchView, OwnRows
+    from app_framework.database.versions.branch_view import BranchView, OwnRows
 
 COMPARED_ROWS_MAX = 50_000
 

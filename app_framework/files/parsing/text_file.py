@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from app_framework._internal.tabular.quoting import ROW_NUMBER, literal, literal_or_null, quote
+from app_framework.files.file_names import FolderValues
 from app_framework.files.parsing.csv_layout import VALUE_CHARS_MAX
-from app_framework.files.source_file import FolderValues
 
 SMALL_BYTES = 1 << 20
 ROW = ROW_NUMBER

@@ -16,6 +16,7 @@ from app_framework.database.model.source import MissingFileError, Source, shown
 from app_framework.files.compression import SUFFIXES as COMPRESSED
 from app_framework.files.encoding import is_utf_8
 from app_framework.files.errors import FileRefusedError, join_names
+from app_framework.files.file_names import is_remote
 from app_framework.files.formats import (
     FORMATS,
     SOURCES,
@@ -29,7 +30,6 @@ from app_framework.files.renamed_columns import (
     list_renames,
 )
 from app_framework.files.settings import RECOGNISED, SHEET_SEPARATOR, FileSettings
-from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_choices import FileChoice, choice_for, settings_for
 from app_framework.inference.files.file_groups import (
     DataFile,
@@ -173,7 +173,7 @@ def source_of_group(source: Source, group: Sequence[DataFile]) -> Source:
         settings = settings.over(FileSettings(allow_missing_columns=True))
     filled = [file for file in group if file.head or not _is_empty(file.name)]  # a warning names the others
     files = tuple(_escape_path(file.name) for file in filled or group)
-    return replace(source, files=files, settings=settings, _patterns=source.files)
+    return replace(source, files=files, settings=settings, patterns=source.files)
 
 
 def _is_empty(file: str) -> bool:

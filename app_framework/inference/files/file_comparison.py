@@ -18,8 +18,8 @@ from app_framework.database.loading.source_rows import add_former_names, count_b
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError
 from app_framework.files.errors import FileRefusedError, join_names
+from app_framework.files.file_names import is_remote
 from app_framework.files.reading.file_table import FileReader
-from app_framework.files.source_file import is_remote
 from app_framework.inference.column_words import AMOUNTS, has_word
 from app_framework.inference.files.file_groups import DataFile, split_sheet
 from app_framework.inference.files.file_heads import read_head

@@ -10,6 +10,7 @@ from itertools import chain
 from pathlib import Path, PurePath
 
 from app_framework.files.compression import SUFFIXES as COMPRESSED
+from app_framework.files.file_names import is_remote
 from app_framework.files.formats import FORMATS, FileFormat
 from app_framework.files.renamed_columns import (
     RenamedColumns,
@@ -17,7 +18,6 @@ from app_framework.files.renamed_columns import (
     find_new_names,
     list_renames,
 )
-from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_heads import FileHead, simplify_name
 
 SHARED_MIN = 0.8

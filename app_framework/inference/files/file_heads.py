@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.files.compression import unpacked
 from app_framework.files.errors import FileRefusedError
+from app_framework.files.file_names import is_remote
 from app_framework.files.formats import FORMATS, FileFormat, check_format
 from app_framework.files.parsing.csv_layout import column_name, csv_layout
 from app_framework.files.parsing.file_records import FileRecords, filled_rows
@@ -22,7 +23,7 @@ from app_framework.files.parsing.prepared_file import as_csv
 from app_framework.files.parsing.text_file import literal_path
 from app_framework.files.reading.file_sets import file_parts
 from app_framework.files.settings import FileSettings
-from app_framework.files.source_file import SourceFile, is_remote
+from app_framework.files.source_file import SourceFile
 
 OBJECTS = 1_000
 """The number of objects whose names are the columns of a file."""

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from app_framework.database.lakes.folder import Folder
+from app_framework.files.file_names import is_job_file
 from app_framework.files.formats import FORMATS, format_of
-from app_framework.files.source_file import is_job_file
 from app_framework.inference.files.locations import list_entries
 
 FOLDERS_MAX = 2_000

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from app_framework.database.model.source import MissingFileError, Source, unescape
-from app_framework.files.source_file import LOCK, is_remote
+from app_framework.files.file_names import LOCK, is_remote
 from app_framework.inference.files.file_groups import locate_file
 
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 
 from app_framework._internal.tabular.quoting import literal, quote
 from app_framework.files.errors import join_names
+from app_framework.files.file_names import is_remote
 from app_framework.files.formats import FORMATS
-from app_framework.files.source_file import is_remote
 from app_framework.inference import column_words as w
 from app_framework.inference.files.file_groups import (
     DataFile,

@@ -12,6 +12,7 @@ from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source, unescape
 from app_framework.errors import near_matches
 from app_framework.files.errors import join_names
+from app_framework.files.file_names import is_remote
 from app_framework.files.formats import FORMATS, LAKES, format_of, format_of_files
 from app_framework.files.renamed_columns import (
     collect_renames,
@@ -19,7 +20,6 @@ from app_framework.files.renamed_columns import (
     list_renames,
 )
 from app_framework.files.settings import SHEET_SEPARATOR
-from app_framework.files.source_file import is_remote
 from app_framework.inference.files.data_files import list_folder, source_of_group
 from app_framework.inference.files.file_groups import (
     DataFile,

@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 from os.path import commonprefix
 from pathlib import Path
 
-from app_framework.files.source_file import is_remote
+from app_framework.files.file_names import is_remote
 from app_framework.inference.files.file_groups import DataFile, cut_at_period, locate_file, name_series, remove_suffixes
 from app_framework.inference.files.folder_tree import FolderTree, is_data_file
 from app_framework.inference.files.locations import expand_location, find_root

@@ -9,9 +9,9 @@ from tempfile import TemporaryDirectory
 
 from app_framework.database.model.schema import Table
 from app_framework.files.errors import FileRefusedError
+from app_framework.files.file_names import is_remote
 from app_framework.files.reading.file_sets import SHEET_COLUMN
 from app_framework.files.settings import ALL_SHEETS, SHEET_SEPARATOR
-from app_framework.files.source_file import is_remote
 from app_framework.inference.files.file_groups import DataFile, remove_periods, split_sheet
 from app_framework.inference.files.file_heads import read_sheet_heads
 from app_framework.inference.model import TableRoles

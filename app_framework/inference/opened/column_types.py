@@ -5,17 +5,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.tabular.quoting import quote
-from app_framework._internal.tabular.rows import Row
 from app_framework.database.database import Database
 from app_framework.database.expressions.parser import UnresolvedNameError
 from app_framework.database.model.schema import Table, TableSchema
-from app_framework.database.versions.history import LIST_VIEWED_TABLES, present_rows
 from app_framework.errors import near_matches
 from app_framework.files.formats import format_of_files
 from app_framework.files.settings import RECOGNISED
@@ -23,6 +21,7 @@ from app_framework.inference.column_words import COUNTS, TOTALS, has_word
 from app_framework.inference.corrections import CorrectionError, list_hierarchies
 from app_framework.inference.model import InferredCube, TableRoles
 from app_framework.inference.opened.conversions import ColumnType, Conversion, choose_conversion
+from app_framework.inference.opened.converting_reader import ColumnKey, ConvertingReader
 from app_framework.inference.profile import ColumnProfile, Reader, TableProfile, profile_table
 from app_framework.inference.roles import IN_DOUBT, LEVEL_MEMBERS_MAX, SPREADSHEET_DATE, ColumnRole, Use, find_roles
 from app_framework.olap.model.aggregation import AGGREGATIONS
@@ -31,8 +30,6 @@ from app_framework.olap.model.dimension import JoinTree
 if TYPE_CHECKING:
     from app_framework.inference.application import InferredApplication, TableStudy
 
-ColumnKey = tuple[str, str]
-"""The names of a table and one of its columns."""
 
 REASON = "its type was corrected in the Studio"
 _LASTING_USES = (Use.SUM, Use.MEAN, Use.LEVEL, Use.FLAG, Use.ID)
@@ -43,32 +40,6 @@ _TOKEN = re.compile(
     rf"""'(?:[^']|'')*'|(?i:\bAS\s+\w+)|\d[\w.]*|(?P<path>(?:{_NAME})(?:\.(?:{_NAME}))*)(?P<call>\s*[('])?"""
 )
 """Texts, types, numbers and calls are matched as a whole, so that no part of them is taken for a column."""
-
-
-class ConvertingReader:
-    """A reader for which columns have their corrected types, and each table has a `rowid`, which samples need."""
-
-    def __init__(self, reader: Reader, conversions: Mapping[ColumnKey, Conversion], database: Database) -> None:
-        self._reader = reader
-        behind_views = {str(name) for (name,) in reader.rows(LIST_VIEWED_TABLES)} & database.tables.keys()
-        views = []
-        for name in sorted({*behind_views, *(table for table, _ in conversions)}):
-            table = database.tables[name]
-            values = [
-                f"{conversions[name, column].write(quote(column))} AS {quote(column)}"
-                if (name, column) in conversions
-                else quote(column)
-                for column in table.columns
-            ]
-            if "rowid" not in map(str.casefold, table.columns):
-                values.append("rowid")
-            stored = present_rows(table) if name in behind_views else f"main.{quote(name)}"
-            views.append(f"{quote(name)} AS NOT MATERIALIZED (SELECT {', '.join(values)} FROM {stored})")
-        self._views = ", ".join(views)
-
-    def rows(self, sql: str, parameters: Sequence[object] = (), rows_max: int | None = None) -> list[Row]:
-        """Return the rows of a query."""
-        return self._reader.rows(f"WITH {self._views} FROM ({sql})" if self._views else sql, parameters, rows_max)
 
 
 def describe_type(role: ColumnRole) -> str:

@@ -18,8 +18,8 @@ from app_framework.database.versions.version import META
 from app_framework.files.formats import FORMATS, LAKES, format_of_files
 from app_framework.files.reading.column_notes import add_null_words
 from app_framework.inference.corrections import CorrectionError
-from app_framework.inference.opened.column_types import ColumnKey
 from app_framework.inference.opened.conversions import Conversion
+from app_framework.inference.opened.converting_reader import ColumnKey
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor

@@ -25,7 +25,8 @@ from app_framework.inference.files.file_level import find_file_column, hide_file
 from app_framework.inference.files.rename_advice import SEPARATION, show_file
 from app_framework.inference.files.sheets import drop_known_warnings, hide_sheet_column
 from app_framework.inference.model import TableRoles
-from app_framework.inference.opened.column_types import ConvertingReader, list_conversions, list_text_columns
+from app_framework.inference.opened.column_types import list_conversions, list_text_columns
+from app_framework.inference.opened.converting_reader import ConvertingReader
 from app_framework.inference.opened.opened_files import OpenedFiles
 from app_framework.inference.opened.result_cache import CachingReader
 from app_framework.inference.opened.value_warnings import describe_currencies, describe_split_members

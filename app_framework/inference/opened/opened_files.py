@@ -14,9 +14,9 @@ from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
 from app_framework.files.errors import join_names, setting
+from app_framework.files.file_names import is_remote, shown_address
 from app_framework.files.formats import format_of_files
 from app_framework.files.load_warning import LoadWarning, log_load_warnings
-from app_framework.files.source_file import is_remote, shown_address
 from app_framework.inference.files.column_warnings import describe_missing_columns, describe_split_tables
 from app_framework.inference.files.file_groups import DataFile, columns_of, name_series
 from app_framework.inference.files.folder_tree import FOLDERS_MAX, FolderTree
@@ -168,7 +168,7 @@ class OpenedFiles(FileSelection):
         if table.source.files == patterns:  # today's files may have further spellings of its columns
             own = self.tables[table.name]
             table = replace(table, source=own.source, renamed_columns=own.renamed_columns)
-        return replace(table, source=table.source and replace(table.source, _patterns=patterns))
+        return replace(table, source=table.source and replace(table.source, patterns=patterns))
 
     def _describe_near_misses(self) -> Iterator[ModelWarning]:
         if missed := {*find_near_misses(filter(is_pattern, self.locations), self.list_paths())} - {*self.skipped}:

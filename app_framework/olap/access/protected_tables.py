@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.files.source_file import is_remote
+from app_framework.files.file_names import is_remote
 from app_framework.olap.model.cube_model import AggregateMeasure, CubeModel
 from app_framework.olap.model.reached_tables import Origins, add_copies, list_looked_up, tables_behind
 

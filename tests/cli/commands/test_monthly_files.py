@@ -295,9 +295,9 @@ def test_names_of_joined_fields_are_not_clipped_unless_stored_work_uses_them(ope
     Path("data/customer_status.csv").write_text("id,label\n1,new\n2,loyal\n")
 
     def group(client: httpx.Client) -> list[Any]:
-        return [query(client, "sales", levels=[f"{stem}_label"]) for stem in ("customer_status", "customer_statu")]
+        return query(client, "sales", levels=["customer_status_label"])
 
-    assert read(opened, "data", visit=group)[1] == [[["loyal", 14], ["new", 14]]] * 2
+    assert read(opened, "data", visit=group)[1] == [["loyal", 14], ["new", 14]]
     key = ("field", "sales", "level", "customer_statu_label")
     OpenedState(["data"], is_fresh=False).model.update({key: {"caption": "Loyalty"}})
     printed = opened("data")
