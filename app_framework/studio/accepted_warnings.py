@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from app_framework.inference.corrections import CorrectionError
+from app_framework.inference.opened.upgrades import upgrade_accepted
 from app_framework.inference.opened.warning_kinds import ModelWarning
 
 
@@ -12,29 +13,18 @@ class AcceptedWarnings:
     """An immutable set of warnings.
 
     Attributes:
-        entries: the id of each with its text, which is only for people. A key may also be the text of a warning, as
-            release 0.9 has stored it, or as a user has copied it from a page or the log.
+        entries: the id of each with its text, which is only for people. `upgrade_accepted` knows other keys.
     """
 
     def __init__(self, entries: Mapping[str, str] | None = None) -> None:
         self.entries = dict(entries or {})
-        self._keys = frozenset(map(_normalise, self.entries))
 
     def __contains__(self, warning: ModelWarning) -> bool:
-        if not self._keys.isdisjoint(
-            map(_normalise, (warning.id, *warning.former_ids, warning.text, *warning.other_texts))
-        ):
-            return True
-        return bool(warning.former_parts) and self._keys.issuperset(map(_normalise, warning.former_parts))
+        return warning.id in upgrade_accepted(self.entries, [warning])
 
     def renew_ids(self, present: Sequence[ModelWarning]) -> AcceptedWarnings:
-        """Return a set with the present ids for former ones, which would also fit a warning that says more."""
-        entries = dict(self.entries)
-        for warning in present:
-            for former_id in warning.former_ids:
-                if entries.pop(former_id, None) is not None:
-                    entries[warning.id] = warning.text
-        return AcceptedWarnings(entries)
+        """Return a set with the present ids for other keys. A former id would also fit a warning that says more."""
+        return AcceptedWarnings(upgrade_accepted(self.entries, present))
 
     def restrict(self, present: Sequence[ModelWarning]) -> AcceptedWarnings:
         """Return a set with only some warnings, under their present ids. One that is gone is new when it returns."""
@@ -62,9 +52,3 @@ class AcceptedWarnings:
 def can_be_accepted(warning: ModelWarning) -> bool:
     """Return whether a warning is in the banner, and is about the data. Skipped corrections are discarded instead."""
     return not warning.is_minor and warning.kind != "corrections"
-
-
-def _normalise(text: str) -> str:
-    """Return a text without what pages add to it: a capital, a period and line breaks."""
-    plain = " ".join(text.split()).rstrip(".")
-    return plain[:1].lower() + plain[1:]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -13,7 +12,7 @@ from typing_extensions import override
 from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import shown, unescape
-from app_framework.files.errors import join_names, setting
+from app_framework.files.errors import join_names
 from app_framework.files.file_names import is_remote, shown_address
 from app_framework.files.formats import format_of_files
 from app_framework.files.load_warning import LoadWarning, log_load_warnings
@@ -25,10 +24,8 @@ from app_framework.inference.files.series import find_near_misses
 from app_framework.inference.files.sheets import split_workbooks
 from app_framework.inference.files.skipped_rows import count_skipped_rows, list_skipping_settings
 from app_framework.inference.files.unsupported_files import find_unsupported_files, list_packed_files
+from app_framework.inference.opened.upgrades import write_former_advice
 from app_framework.inference.opened.warning_kinds import ModelWarning
-
-_NULL_WORDS = re.compile(r"`null-words: [^`]+`")
-_PROTECTION = re.compile(r"(?<=`)(?: and `columns: [^`]+`| \(which makes .*? text\))+")
 
 
 @dataclass(slots=True)
@@ -73,7 +70,8 @@ class OpenedFiles(FileSelection):
             if warning.kind == "skipped":  # a total that adds up
                 found = replace(found, is_minor=True)
             if warning.kind == "text-column":
-                found = replace(found, other_texts=(self._write_former_text(table, text, warning.facts[2:]),))
+                former = write_former_advice(text, [*self._list_null_values(table), *warning.facts[2:]])
+                found = replace(found, other_texts=(former,))
             self.load_warnings[table].append(self.add_options(found))
 
     def add_options(self, warning: ModelWarning) -> ModelWarning:
@@ -82,12 +80,9 @@ class OpenedFiles(FileSelection):
         with_options = (self.write_advice(other, warning.tables[0]) for other in warning.other_texts)
         return replace(warning, text=text, other_texts=(*warning.other_texts, *with_options, warning.text))
 
-    def _write_former_text(self, table: str, text: str, words: Sequence[str]) -> str:
-        """Return a warning about a column of texts with the advice that release 0.9 has stored as a part of it."""
+    def _list_null_values(self, table: str) -> Sequence[str]:
         declared = self.tables.get(table)
-        known = declared.source.settings.over(declared.settings).null_values if declared and declared.source else ()
-        former = _NULL_WORDS.sub(lambda _: setting("null-values", [*known, *words]), text)
-        return _PROTECTION.sub("", former)
+        return declared.source.settings.over(declared.settings).null_values if declared and declared.source else ()
 
     def list_sheets(self, table: str) -> Sequence[DataFile]:
         """Return the sheets that a table reads together, as if they were files; none unless a workbook has several."""

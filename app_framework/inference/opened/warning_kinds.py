@@ -58,7 +58,7 @@ class ModelWarning:
     are_copies: bool = False  # whether its files have exactly the same rows
     currency: CurrencyColumn | None = None  # the currencies by which amounts stay apart until it is accepted
     former_facts: tuple[tuple[object, ...], ...] = ()  # those with which earlier releases have stored it as accepted
-    # Earlier releases have stored accepted warnings as texts. When you reword one, keep its old text here.
+    # Its other wordings, which `upgrades.py` also takes for it. When you reword one, keep its old text here.
     other_texts: tuple[str, ...] = ()
     former_parts: tuple[str, ...] = ()  # the texts of the warnings that it replaces together
 
