@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework.distribution.model.common_types import in_common_types
 from app_framework.distribution.model.published_model import PublishedModel
-from app_framework.distribution.protocol.contribution import Contribution
+from app_framework.distribution.protocol.contribution import Contribution, DataCubeId
 from app_framework.errors import did_you_mean, near_matches
 from app_framework.olap.query import member_json
 
