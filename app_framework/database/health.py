@@ -93,7 +93,7 @@ def add_metrics(metrics: Metrics, database: Database, tables: Mapping[str, Table
     for name in local:
         gauge = partial(metrics.gauge, labels={"table": name})
         gauge("database.table.rows", partial(usage.rows.get, name), "Rows in the newest version of master.")
-        if name not in sources or sources[name]._is_mirrored:  # a task can fill a table without a source
+        if name not in sources or sources[name].is_mirrored:  # a task can fill a table without a source
             gauge("database.source.age", partial(read_age_s, name), "Time since the last success.", unit="seconds")
             gauge("database.source.behind", partial(read_behind, name), "1 while answers are marked as behind.")
             gauge("database.source.left.out", partial(count_left_out, name), "Documents or entries that are left out.")

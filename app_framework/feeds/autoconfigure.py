@@ -195,7 +195,7 @@ def check_fed_tables(database: Database, messengers: Messengers | None, environm
     properties = environment.bind(FeedsProperties)
     problems = problems_of(properties.feeds, database.tables, messengers)
     tables = environment.bind(DatabaseProperties).tables
-    followed = [name for name, table in tables.items() if table.source and table.source._is_mirrored]
+    followed = [name for name, table in tables.items() if table.source and table.source.is_mirrored]
     read_only = {
         **dict.fromkeys(followed, "it follows its `source`. Write there"),
         **database.writer.read_only,

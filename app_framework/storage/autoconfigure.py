@@ -178,7 +178,7 @@ def unused(context: ConditionContext) -> Outcome:
         if (folder / section).exists():
             return Outcome(False, f"found stored data in {folder / section}")
     if (folder / "inventory.json").exists():
-        inventory = environment.bind(AppProperties)._open_inventory()
+        inventory = environment.bind(AppProperties).open_inventory()
         for role in (f"documents/{DECISIONS}", f"tables/{DECISIONS}"):
             if inventory.find(role, folder / role):
                 return Outcome(False, f"found {role} in the inventory")

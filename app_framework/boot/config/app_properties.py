@@ -138,7 +138,8 @@ class AppProperties(ConfigProperties, prefix="app"):
             import_uvloop()
         return name
 
-    def _open_inventory(self) -> Inventory:
+    def open_inventory(self) -> Inventory:
+        """Return the record of the files in the data folder."""
         from app_framework._internal.files.inventory import Inventory  # it loads SQLite
 
         return Inventory(self.data_dir, self.begin_empty.replace(",", " ").split())

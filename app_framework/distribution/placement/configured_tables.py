@@ -31,7 +31,7 @@ class ConfiguredTables:
         for name, table in tables.items():
             if (source := table.source) is None:
                 continue
-            if source._is_mirrored:
+            if source.is_mirrored:
                 followed[name] = FollowedSource(source, _name_database(source, get_setting))
             if source.documents:
                 stores[name] = f"databases/{source.documents.partition('/')[0]}"
