@@ -149,7 +149,6 @@ class RootProperties(ConfigProperties, prefix=""):
     """Switches that belong to no section."""
 
     debug: bool = Field(
-        """Return the list of the files that the data folder must have."""
         default=False, description="Whether a startup failure shows its traceback and the conditions report."
     )
 
