@@ -102,7 +102,7 @@ def _describe_data_cube(cube: DataCube) -> dict[str, object]:
 async def _list_result_warnings(cube: QueryCube) -> list[ResultWarning]:
     """Return the warnings that results may have. Comparisons are cached, so this is cheap while nothing changes."""
     try:
-        warnings = await cube._started.list_result_warnings(WARNINGS_TIMEOUT_S)
+        warnings = await cube.list_warnings(WARNINGS_TIMEOUT_S)
     except (UserError, FrameworkError):  # the cube is stopped, or the nodes are busy
         return []
     return [

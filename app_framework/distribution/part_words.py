@@ -43,7 +43,7 @@ def speak_of_parts(text: str) -> str:
 
 def reword_problems(problems: Iterable[ModelProblem], query_cubes: Sequence[QueryCubeDefinition]) -> list[ModelProblem]:
     """Return problems in which those about cubes with `parts` have their words."""
-    wholes = [cube for cube in query_cubes if cube._whole is not None]
+    wholes = [cube for cube in query_cubes if cube.whole is not None]
 
     def is_about_whole(problem: ModelProblem) -> bool:
         return any(

@@ -95,7 +95,7 @@ def check_query_cube(
     for data_cube, part in zip(own, list_private_cubes(declared), strict=True):
         joined = topology.joined(Contribution(data_cube.id, data_cube.application, data_cube.published_model, "", 0))
         if isinstance(joined, Refusal):
-            return [ModelProblem(part.path, joined.code, str(joined), of_key=declared._whole is not None)]
+            return [ModelProblem(part.path, joined.code, str(joined), of_key=declared.whole is not None)]
         topology = joined
     with closing(cube.federated_model(topology)) as federated:
         return [*federated.problems]

@@ -84,6 +84,18 @@ def list_unchecked_tables(view: View) -> list[str]:
     return sorted(found)
 
 
+def list_used_columns(view: View, table: str) -> set[str] | None:
+    """Return the columns of a table that all data cubes show, None if none has the table."""
+    shown: list[set[str]] = []
+    for published in view.published.values():
+        cube = published.contribution
+        if cube.tables.get(table) == "facts":
+            shown.append(set(cube.published_model.columns or ()) - set(cube.unused_columns))
+        elif table in cube.tables:  # data cubes publish only the columns of their facts
+            shown.append(set())
+    return set.intersection(*shown) if shown else None
+
+
 def without_parts(document: Mapping[str, Any], closed: Collection[str]) -> dict[str, Any]:
     """Return a description of a cube with `parts` that does not list some of them."""
 

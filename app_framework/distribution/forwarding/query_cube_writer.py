@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from app_framework.database.errors import WriteRefusedError
 from app_framework.distribution.forwarding.branch_writer import BranchWriter, await_announcements
 from app_framework.distribution.forwarding.cube_writer import CubeWriter
 from app_framework.distribution.forwarding.shared_tables import SharedTables, SharedWriter
@@ -48,6 +49,22 @@ class QueryCubeWriter:
             return versions
         async with shared.changing(change.name, needs_all=False):
             return await BranchWriter(registry, change, caller, shared.list_frozen(self.list_tables())).run()
+
+    async def accept(self, cube: str, node: str) -> None:
+        """Accept the present rows of a node. `QueryCube.accept` describes the errors."""
+        registry = self.registry
+        if registry.is_restricted:
+            raise WriteRefusedError(
+                "Cube rules show you only a part of this cube, so you cannot decide this.", "FORBIDDEN"
+            )
+        running = [announced.id for id_, announced in registry.announced.items() if registry.is_heard(id_)]
+        nodes = sorted({data_cube.node for data_cube in running})
+        if node not in nodes:
+            text = f"Node {node!r} has no running data cube of {cube!r}. These have: {', '.join(nodes) or 'none'}."
+            raise WriteRefusedError(text, "CONFLICT")
+        for data_cube in running:
+            if data_cube.node == node:
+                await registry.writes.accept(data_cube)
 
     @property
     def _is_divided(self) -> bool:

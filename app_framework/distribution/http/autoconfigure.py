@@ -118,7 +118,7 @@ class _QueryCubes:
         return [
             (cube, cube.sources, *known.announced, *view.published, *view.required)
             for cube in cubes
-            if (known := cube._registry) is not None and (view := known.view.newest) is not None
+            if (known := cube.registry) is not None and (view := known.view.newest) is not None
         ]
 
     @functools.cached_property

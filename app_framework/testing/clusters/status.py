@@ -9,6 +9,7 @@ from typing import Any
 from app_framework.boot import ApplicationContext
 from app_framework.cluster.node import ClusterNode
 from app_framework.cluster.properties import ClusterProperties
+from app_framework.distribution.querying.cube_state import list_known_versions
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +37,7 @@ def read_status(context: ApplicationContext) -> NodeStatus:
         ]
         data_cubes = [(name, cube.cluster, cube.application, cube._find_newest()) for name, cube in joined]
         for name, query_cube in distribution.query_cubes.items():
-            known = query_cube._list_known_versions()
+            known = list_known_versions(query_cube.registry) if query_cube.registry else {}
             query_cubes += (
                 [(name, query_cube.cluster, [*query_cube.applications], known)] if query_cube.state == "started" else []
             )

@@ -315,7 +315,7 @@ class QueryNode(DistributedNode[QueryCube]):
 
     def _note_query(self) -> None:
         """Record the start of a query. Replicas are compared first, because that is no traffic of one query."""
-        if self.distributed.data_overlap and (registry := self.distributed._registry):
+        if self.distributed.data_overlap and (registry := self.distributed.registry):
             self._node.living.call(lambda: self._node.loop.call_soon(registry.audit.start_comparison))
             self._helper.run_ready()
         self._helper.note_question(self)

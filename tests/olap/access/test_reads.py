@@ -23,7 +23,7 @@ OTHER_METHODS = {
     # The state beside the rows, for caches and batches.
     *("read_condition", "read_lasting_condition", "has_same_rows", "catch_up", "find_own_rows", "find_tables"),
     *("find_rows_max", "with_timeout", "reads_here", "open_batch", "run_from_thread"),
-    *("federated_model", "connect", "list_used_columns"),
+    *("federated_model", "connect", "list_used_columns", "list_warnings"),
 }
 
 
