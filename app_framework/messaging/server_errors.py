@@ -22,7 +22,7 @@ def read_server_error(line: bytes | bytearray) -> str:
 
 def list_server_errors(bus: object) -> list[str]:
     """Return the recent errors that servers have sent to a bus. Only some kinds of bus have servers."""
-    errors = getattr(bus, "_server_errors", None)
+    errors = getattr(bus, "server_errors", None)
     return errors.list_recent() if isinstance(errors, ServerErrors) else []
 
 

@@ -73,7 +73,7 @@ class CuttableConnection(sqlite3.Connection):
     @override
     def commit(self) -> None:
         with self._lock:
-            self._refuse_if_cut()
+            self.refuse_if_cut()
             super().commit()
 
     @override
@@ -88,7 +88,7 @@ class CuttableConnection(sqlite3.Connection):
         with self._closing:
             self.interrupt()
 
-    def _refuse_if_cut(self) -> None:
+    def refuse_if_cut(self) -> None:
         if self._is_cut:
             raise sqlite3.OperationalError("the connection was taken away, because its work took too long")
 
@@ -98,7 +98,7 @@ def _add_lock(method: Callable[..., Any]) -> Callable[..., Any]:
     def call(cursor: CuttableCursor, *args: Any, **options: Any) -> Any:
         connection = cursor.connection
         with connection._lock:
-            connection._refuse_if_cut()
+            connection.refuse_if_cut()
             return method(cursor, *args, **options)
 
     return call

@@ -253,7 +253,7 @@ class SqlConnection:
         self._interruption = None
         try:
             async with asyncio.timeout(self._session.settings.timeout_s) as self._work:
-                await _HANDLERS[kind](self, message)
+                await self._HANDLERS[kind](self, message)
         except (ConnectionError, asyncio.IncompleteReadError):
             raise
         except Exception as failure:
@@ -451,6 +451,20 @@ class SqlConnection:
         finally:
             following.cancel()
 
+    _HANDLERS: Mapping[bytes, Callable[[SqlConnection, MessageReader], Awaitable[None]]] = MappingProxyType(
+        {
+            b"Q": _query,
+            b"P": _parse,
+            b"B": _bind,
+            b"D": _describe,
+            b"E": _execute,
+            b"C": _close,
+            b"H": _flush,
+            b"F": _refuse,
+            b"p": _refuse,
+        }
+    )
+
 
 async def _nothing(_: Sequence[object]) -> CommandResult:
     return CommandResult("")
@@ -461,20 +475,6 @@ EMPTY = ParsedCommand(_nothing)
 
 _COPY_FROM_CLIENT = frozenset({b"d", b"c", b"f"})
 """Messages that a client sends after `COPY … FROM`, before it knows that it was refused."""
-
-_HANDLERS: Mapping[bytes, Callable[[SqlConnection, MessageReader], Awaitable[None]]] = MappingProxyType(
-    {
-        b"Q": SqlConnection._query,
-        b"P": SqlConnection._parse,
-        b"B": SqlConnection._bind,
-        b"D": SqlConnection._describe,
-        b"E": SqlConnection._execute,
-        b"C": SqlConnection._close,
-        b"H": SqlConnection._flush,
-        b"F": SqlConnection._refuse,
-        b"p": SqlConnection._refuse,
-    }
-)
 
 
 def _description(command: ParsedCommand, formats: Sequence[int]) -> bytes:

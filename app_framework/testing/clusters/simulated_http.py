@@ -49,9 +49,9 @@ class SimulatedHttp:
         timeline: ClusterTimeline,
         hosts: Mapping[str, HttpHost],
     ) -> None:
-        self._machine = machine
+        self.machine = machine
         self._router = router_of(network)
-        self._timeline = timeline
+        self.timeline = timeline
         self._hosts = hosts
         really_send = httpx.HTTPTransport.handle_request
         really_await = httpx.AsyncHTTPTransport.handle_async_request
@@ -73,17 +73,17 @@ class SimulatedHttp:
         """Send a request, and wait for the beginning of its response."""
         if request.url.host not in self._hosts:
             raise httpx.ConnectError(f"{request.url.host} is not a node of the simulated cluster")
-        with self._machine.awaiting_outside():
-            return self._machine.wait(self._exchange(request, request.read()))
+        with self.machine.awaiting_outside():
+            return self.machine.wait(self._exchange(request, request.read()))
 
     async def _exchange(self, request: httpx.Request, body: bytes) -> httpx.Response:
         sender = node_of_caller()
         target = self._hosts[request.url.host]
         name = f"{request.method} {request.url.raw_path.decode()} to {target.name}"
-        self._timeline.record(f"{sender} {name}", body)
+        self.timeline.record(f"{sender} {name}", body)
         timeouts = request.extensions.get("timeout", {})
         try:
-            await self._cross(sender, target.name, timeouts.get("connect"), httpx.ConnectError, httpx.ConnectTimeout)
+            await self.cross(sender, target.name, timeouts.get("connect"), httpx.ConnectError, httpx.ConnectTimeout)
             connection = target.accept(request, body)
             stream = _ResponseStream(self, connection, sender, target.name, timeouts.get("read"))
             try:
@@ -93,13 +93,13 @@ class SimulatedHttp:
                 raise
         except httpx.TransportError as error:
             if not sender and not isinstance(error, httpx.ConnectError):  # the timeline shows which nodes are down
-                self._timeline.warn(f"{name}: {type(error).__name__}")
+                self.timeline.warn(f"{name}: {type(error).__name__}")
             raise
         if not sender and head["status"] >= httpx.codes.INTERNAL_SERVER_ERROR:
-            self._timeline.warn(f"{name}: {head['status']}")
+            self.timeline.warn(f"{name}: {head['status']}")
         return httpx.Response(head["status"], headers=list(head.get("headers", ())), stream=stream)
 
-    async def _cross(
+    async def cross(
         self,
         sender: str,
         receiver: str,
@@ -140,12 +140,12 @@ class _ResponseStream(httpx.SyncByteStream, httpx.AsyncByteStream):
             try:
                 async with asyncio.timeout(self._timeout_s):
                     await self._connection.wait_for_parts()
-                    await self._http._cross(*self._ends, None, httpx.ReadError, httpx.ReadTimeout)
+                    await self._http.cross(*self._ends, None, httpx.ReadError, httpx.ReadTimeout)
             except TimeoutError:
                 raise httpx.ReadTimeout("timed out") from None
             self._arrived = self._connection.take_parts()
             for message in self._arrived:
-                self._http._timeline.record(f"{self._ends} {message.get('status')}", message.get("body", b""))
+                self._http.timeline.record(f"{self._ends} {message.get('status')}", message.get("body", b""))
         return self._arrived.popleft()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
@@ -156,7 +156,7 @@ class _ResponseStream(httpx.SyncByteStream, httpx.AsyncByteStream):
 
     def __iter__(self) -> Iterator[bytes]:
         while True:
-            part = self._arrived.popleft() if self._arrived else self._http._machine.wait(self.receive())
+            part = self._arrived.popleft() if self._arrived else self._http.machine.wait(self.receive())
             yield part.get("body", b"")
             if not part.get("more_body"):
                 return
