@@ -1,17 +1,5 @@
 """Login with a browser: sessions that all nodes of a cluster accept, and the pages to begin and end them."""
 
-from __future__ import annotations
+from app_framework._internal.lazy_exports import export_from_stub
 
-from typing import TYPE_CHECKING
-
-from app_framework._internal.lazy_exports import lazy_exports
-
-if TYPE_CHECKING:
-    from app_framework.login.session import Session as Session
-
-lazy_exports(
-    globals(),
-    {
-        "app_framework.login.session": ["Session"],
-    },
-)
+export_from_stub(globals())

@@ -27,10 +27,10 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ModuleType
     folder.mkdir()
     (folder / "prices.py").write_text("TAX = 7\nRATE = 2\n", encoding="utf-8")
     (folder / "__init__.py").write_text(
-        "from app_framework._internal.lazy_exports import lazy_exports\n"
-        "lazy_exports(globals(), {'lazy_shop.prices': ['TAX', 'RATE']})\n",
+        "from app_framework._internal.lazy_exports import export_from_stub\nexport_from_stub(globals())\n",
         encoding="utf-8",
     )
+    (folder / "__init__.pyi").write_text("from .prices import RATE as RATE, TAX as TAX\n", encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
     yield importlib.import_module("lazy_shop")
     for name in ("lazy_shop", "lazy_shop.prices"):
@@ -46,9 +46,17 @@ def test_a_name_is_imported_when_it_is_first_used(shop: ModuleType) -> None:
 
 
 @pytest.mark.processes
+def test_the_eager_imports_of_other_libraries_leave_ours_lazy() -> None:
+    code = "import os, sys, app_framework.olap\n"
+    code += "print('app_framework.olap.cube' in sys.modules, os.environ['EAGER_IMPORT'])"
+    printed = subprocess.check_output([sys.executable, "-c", code], env=os.environ | {"EAGER_IMPORT": "1"}, text=True)
+    assert printed == "False 1\n"
+
+
+@pytest.mark.processes
 def test_the_client_is_imported_from_a_zip_file(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "all.zip", "w") as archive:
-        for file in PACKAGE.rglob("*.py"):
+        for file in (*PACKAGE.rglob("*.py"), *PACKAGE.rglob("*.pyi")):
             archive.write(file, file.relative_to(PACKAGE.parent).as_posix())
     code = "import sys; sys.path.insert(0, 'all.zip')\n"
     code += "from app_framework.client import connect; print(connect.__code__)"

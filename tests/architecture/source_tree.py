@@ -90,11 +90,12 @@ def _name(path: Path) -> str:
 
 def _imports(name: str, path: Path) -> tuple[Import, ...]:
     tree = ast.parse(path.read_text(encoding="utf-8"), filename=str(path))
+    nodes = list(_import_nodes(tree, "at once"))
+    if (stub := path.with_suffix(".pyi")).exists():
+        nodes += _import_nodes(ast.parse(stub.read_text(encoding="utf-8")), "never")
     package = name if path.name == "__init__.py" else name.rpartition(".")[0]
     return tuple(
-        Import(target, node.lineno, when)
-        for node, when in _import_nodes(tree, "at once")
-        for target in _targets(node, package, _paths())
+        Import(target, node.lineno, when) for node, when in nodes for target in _targets(node, package, _paths())
     )
 
 

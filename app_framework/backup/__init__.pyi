@@ -1,0 +1,1 @@
+from .source import BackupContent as BackupContent, BackupSource as BackupSource

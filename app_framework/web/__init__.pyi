@@ -1,0 +1,20 @@
+from .access import principal_of as principal_of
+from .app import Direct as Direct, Later as Later, Routes as Routes, WebApp as WebApp
+from .application.guards import requires as requires
+from .autowired import Autowired as Autowired
+from .errors import (
+    BodyTooLargeError as BodyTooLargeError,
+    ForeignRequestError as ForeignRequestError,
+    InvalidBodyError as InvalidBodyError,
+    NotAcceptableError as NotAcceptableError,
+    OverloadedError as OverloadedError,
+    PortInUseError as PortInUseError,
+    RequestError as RequestError,
+    RequestTimeoutError as RequestTimeoutError,
+)
+from .exception_handlers import exception_handler as exception_handler
+from .pages import render_page as render_page
+from .properties import ServerProperties as ServerProperties
+from .serving.server import WebServer as WebServer
+from .studio import StudioItem as StudioItem, StudioSection as StudioSection
+from .studio.section import StudioPage as StudioPage
