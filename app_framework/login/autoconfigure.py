@@ -29,7 +29,7 @@ from app_framework.security.cube_rules import EVERYBODY
 from app_framework.security.properties import SecurityProperties
 from app_framework.security.secret import ClusterSecret
 from app_framework.security.sessions import METADATA
-from app_framework.web.app import Later, Routes
+from app_framework.web.route_sets import Later, Routes
 
 # These types are imported only on nodes that have logins or a cluster.
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from app_framework.boot import auto_configuration, bean, on_component, on_module
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.web.app import Later, Routes
+from app_framework.web.route_sets import Later, Routes
 
 if TYPE_CHECKING:
     from fastapi import APIRouter

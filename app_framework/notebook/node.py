@@ -37,7 +37,7 @@ from app_framework.olap import Cube, Manager
 from app_framework.studio.cube_review import CubeReview
 from app_framework.studio.cube_warnings import CubeWarnings
 from app_framework.studio.opened_model import OpenedModel
-from app_framework.web.app import Routes
+from app_framework.web.route_sets import Routes
 
 T = TypeVar("T")
 

@@ -10,8 +10,8 @@ from starlette.datastructures import MutableHeaders
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from app_framework.web.app import Routes
 from app_framework.web.pages import PAGE_VALUES, json_page
+from app_framework.web.route_sets import Routes
 
 _POLICY = "Content-Security-Policy"
 

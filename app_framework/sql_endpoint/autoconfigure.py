@@ -28,8 +28,9 @@ from app_framework.boot import (
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.security import AccessRule, Authenticator, DataUse, Role
 from app_framework.sql_endpoint.properties import SECTION, SqlEndpointProperties
-from app_framework.web.app import Later, Routes, WebApp
+from app_framework.web.app import WebApp
 from app_framework.web.properties import ServerProperties
+from app_framework.web.route_sets import Later, Routes
 from app_framework.web.serving.server import DRAIN_MARGIN_S, safe_address
 
 if TYPE_CHECKING:

@@ -23,8 +23,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from app_framework._internal.concurrency.late_imports import load_in_thread
 from app_framework.errors import FrameworkError, near_matches
-from app_framework.web.app import Direct, Later
 from app_framework.web.application.paths import covers, routed_path
+from app_framework.web.route_sets import Direct, Later
 from app_framework.web.scope_keys import REQUEST_CONTEXT
 
 if TYPE_CHECKING:

@@ -6,7 +6,8 @@ from app_framework.backup.autoconfigure import LAST
 from app_framework.backup.source import BackupSource
 from app_framework.boot import auto_configuration, bean, on_component
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.web.app import Routes, WebApp, import_later
+from app_framework.web.app import WebApp
+from app_framework.web.route_sets import Routes, import_later
 
 ACCESS_RULES = (AccessRule("/backups/**", Role.ADMIN),)
 DATA_USE = {

@@ -12,8 +12,9 @@ from app_framework.boot import ApplicationContext, any_of, auto_configuration, b
 from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rule import ANYONE, READS
 from app_framework.security.node_certificate import NodeCertificate
-from app_framework.web.app import Routes, WebApp, import_later
+from app_framework.web.app import WebApp
 from app_framework.web.properties import ServerProperties
+from app_framework.web.route_sets import Routes, import_later
 from app_framework.web.studio import StudioSection
 
 if TYPE_CHECKING:

@@ -13,7 +13,8 @@ from app_framework.distribution.serving.write_guard import TableRoutes
 from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rule import READS
 from app_framework.security.lineage import DataKind, Lineage
-from app_framework.web.app import Routes, WebApp, import_later
+from app_framework.web.app import WebApp
+from app_framework.web.route_sets import Routes, import_later
 
 if TYPE_CHECKING:
     from app_framework.distribution import Distribution, QueryCube

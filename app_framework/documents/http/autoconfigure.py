@@ -24,7 +24,8 @@ from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rule import READS
 from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.lineage import Lineage
-from app_framework.web.app import Direct, Later, Routes, WebApp, import_later
+from app_framework.web.app import WebApp
+from app_framework.web.route_sets import Direct, Later, Routes, import_later
 from app_framework.web.studio import StudioSection
 
 if TYPE_CHECKING:

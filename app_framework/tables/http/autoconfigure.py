@@ -7,7 +7,8 @@ from pathlib import Path
 from app_framework.boot import ApplicationContext, auto_configuration, bean, on_component
 from app_framework.security import AccessRule, DataUse, Role
 from app_framework.security.access_rule import READS
-from app_framework.web.app import Routes, WebApp, import_later
+from app_framework.web.app import WebApp
+from app_framework.web.route_sets import Routes, import_later
 
 ACCESS_RULES = (
     AccessRule("/tables", Role.READER, READS),

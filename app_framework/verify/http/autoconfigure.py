@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from app_framework.boot import auto_configuration, bean, on_component
 from app_framework.security import AccessRule, DataUse, Role
-from app_framework.web.app import Routes, WebApp, import_later
+from app_framework.web.app import WebApp
+from app_framework.web.route_sets import Routes, import_later
 
 ACCESS_RULES = (
     AccessRule("/cubes/*/prove", Role.READER, frozenset({"POST"})),

@@ -22,7 +22,7 @@ from app_framework.security.unmatched_rules import (
     find_unmatched_rules,
     list_restricting,
 )
-from app_framework.web.app import Later, Routes
+from app_framework.web.route_sets import Later, Routes
 
 if TYPE_CHECKING:
     from app_framework.boot import Environment
