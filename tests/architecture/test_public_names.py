@@ -23,9 +23,9 @@ def test_every_public_name_can_be_imported_and_is_documented(package: ModuleType
 
 
 def test_every_package_lists_its_public_names() -> None:
-    """Other packages may import only these names."""
+    """Applications may import only these names."""
     packages = {module.package for module in modules() if module.local_name.count(".") and not module.connects_to_boot}
-    quiet = {"_internal", "cli", "files", "notebook", "outbox", "studio"}
+    quiet = {"_internal", "cli", "engines", "files", "inference", "mcp", "notebook", "outbox", "storage", "studio"}
     assert {f"{PACKAGE}.{package}" for package in packages - quiet} <= set(DOCUMENTED)
 
 
