@@ -1,5 +1,5 @@
 from .access import principal_of as principal_of
-from .app import Direct as Direct, Later as Later, Routes as Routes, WebApp as WebApp
+from .app import WebApp as WebApp
 from .application.guards import requires as requires
 from .autowired import Autowired as Autowired
 from .errors import (
@@ -15,6 +15,7 @@ from .errors import (
 from .exception_handlers import exception_handler as exception_handler
 from .pages import render_page as render_page
 from .properties import ServerProperties as ServerProperties
+from .route_sets import Direct as Direct, Later as Later, Routes as Routes
 from .serving.server import WebServer as WebServer
 from .studio import StudioItem as StudioItem, StudioSection as StudioSection
 from .studio.section import StudioPage as StudioPage
