@@ -91,7 +91,7 @@ class NodeCubeAccess(CubeAccess):
     def __init__(self, manager: Manager, node: str, followers: Followers, *, as_user: bool = False) -> None:
         self._root = self._given = manager
         self._find_user: Callable[[], Principal | NoUser | None] = manager.find_caller
-        if as_user and manager._unrestricted is None:  # this node has no rules, but those with the rows may have
+        if as_user and not manager.follows_caller:  # this node has no rules, but those with the rows may have
             self._find_user = CURRENT_USER.get
         # A component that reads all rows still passes on the keys of the user whom it serves.
         self._find_key_owner: Callable[[], Principal | NoUser | None] = CURRENT_USER.get
@@ -160,7 +160,7 @@ class NodeCubeAccess(CubeAccess):
 
         manager = self._manager
         parsed = manager.read(cube, query)
-        return await manager._route_query(cube, parsed).query_in_bulk(parsed)
+        return await manager.route_query(cube, parsed).query_in_bulk(parsed)
 
     @in_node
     async def query_all(self, queries: Sequence[Document], /) -> list[Answer | ProblemError]:

@@ -46,7 +46,7 @@ class ColumnRights:
             raise refuse("columns", f"you cannot list rows. {self._describe_columns()}")
         self.check_query(drillthrough.query)
         named = [(f"columns[{position}]", name) for position, name in enumerate(drillthrough.columns)]
-        named += [("order", name) for name in drillthrough._sorted_by]
+        named += [("order", name) for name in drillthrough.sorted_by]
         problems = [
             QueryProblem("FORBIDDEN", field, f"rows have no column {name!r}. {self._describe_columns()}")
             for field, name in named

@@ -61,7 +61,7 @@ def check_filtered_columns(table: str, columns: Iterable[str], shown: Collection
 
 
 def _hides_names(manager: Manager, principal: Principal | None, table: str) -> bool:
-    if not (rules := manager._rules) or (principal is not None and principal.may(Role.ADMIN)):
+    if not (rules := manager.rules) or (principal is not None and principal.may(Role.ADMIN)):
         return False
     hiding = (cube for cube in rules.by_cube if (part := rules.part(cube, principal)) and part.hide)
     return any(
@@ -75,7 +75,7 @@ def _list_shown(
     manager: Manager, principal: Principal | None, may: Callable[[str, str], bool], table: str
 ) -> Iterator[str]:
     for name in manager.cubes:
-        part = manager._rules.part(name, principal) if manager._rules else WHOLE
+        part = manager.rules.part(name, principal) if manager.rules else WHOLE
         if part is None or not may("POST", f"/cubes/{name}/query"):
             continue
         if (cube := manager.find_local(name)) is not None:

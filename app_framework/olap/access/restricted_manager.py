@@ -82,10 +82,11 @@ class ReadableManager(Manager):
         """Return what a user would see of a cube. See `Manager.explain_rules`."""
         return self._whole.explain_rules(cube, principal)
 
-    async def _exchange(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
-        return await self._whole._exchange(change)
+    @override
+    async def exchange_model(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
+        return await self._whole.exchange_model(change)
 
-    async def _run_batch(
+    async def run_batch(
         self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], requests: Sequence[CubeRequest]
     ) -> list[T]:
         """Check branches and columns here, because queries that share their work do not call their cube."""
@@ -112,9 +113,9 @@ class ReadableManager(Manager):
     def is_distributed(self, cube: str) -> bool:
         return self._whole.is_distributed(cube)
 
-    def _about(self, cube: str) -> dict[str, object]:
+    def describe_sources(self, cube: str) -> dict[str, object]:
         """Leave out what other sources know about the whole cube."""
-        return {} if self.restricts(cube) else self._whole._about(cube)
+        return {} if self.restricts(cube) else self._whole.describe_sources(cube)
 
     def _readable(self, cubes: Mapping[str, Queryable]) -> Mapping[str, Queryable]:
         return _ReadableCubes(cubes, self._part_of, self._made(), self._restrict)
@@ -147,7 +148,7 @@ class WholeManager(ReadableManager):
 
     def __init__(self, whole: Manager) -> None:
         super().__init__(whole, lambda cube: WHOLE)
-        self._rules = whole._rules
+        self.rules = whole.rules
         self.modeler = whole.modeler
         self.sources = whole.sources
 
@@ -165,8 +166,9 @@ class WholeManager(ReadableManager):
         """Return the manager with the parts of the cubes that a user may read."""
         return self._whole.seen_by(principal)
 
-    def _announce(self, change: ModelChange) -> None:
-        self._whole._announce(change)
+    @override
+    def announce_change(self, change: ModelChange) -> None:
+        self._whole.announce_change(change)
 
 
 def find_part(

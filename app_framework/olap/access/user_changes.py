@@ -24,7 +24,7 @@ def check_user_change(manager: Manager, principal: Principal | None, change: Dat
         QueryError: an access rule protects the branch.
     """
     whole = manager.unrestricted()
-    protected = ProtectedData(whole._rules or CubeRules(), whole.tables_behind)
+    protected = ProtectedData(whole.rules or CubeRules(), whole.tables_behind)
     try:
         check_change(Author(principal, is_direct=False), change, manager.access_rules, protected)
     except (RestrictedChangeError, ViewerRouteError) as error:

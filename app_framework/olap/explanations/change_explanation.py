@@ -79,7 +79,7 @@ async def explain_change(manager: Manager, cube: str, change_query: ChangeQuery)
     described: Mapping[str, Any] = manager.describe(cube)
     for period in (change_query.before, change_query.after):
         read = manager.read(cube, change_query.query_of(period))
-        if problems := await run_off_loop(partial(manager._route_query(cube, read).check, read), if_long=is_long(read)):
+        if problems := await run_off_loop(partial(manager.route_query(cube, read).check, read), if_long=is_long(read)):
             raise QueryError.of(problems)
     _refuse_bridged_levels(described, change_query)
     change_query = await _pin_periods(manager, cube, change_query)

@@ -95,7 +95,7 @@ class Reload:
         versions = {key: version for key, version in signal.versions.items() if is_comparison or "@" not in key}
         named = query.copy_with(min_version=versions)
         with suppress(ServiceUnavailableError, UserError):
-            cube = self.manager._route_query(self.cube, query)
+            cube = self.manager.route_query(self.cube, query)
             await cube.catch_up(named)
             if _is_available(cube, named) or not _is_available(cube, query):
                 return versions
