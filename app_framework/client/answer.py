@@ -147,10 +147,10 @@ class Rows(JsonAnswer, Sequence[Row]):
             return cls.of_json(body)
         from app_framework.client.arrow_cells import read_stream
 
-        return cls._of_arrow(*read_stream(body))
+        return cls.of_arrow_cells(*read_stream(body))
 
     @classmethod
-    def _of_arrow(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
+    def of_arrow_cells(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
         """Return an answer whose cells stay in Arrow."""
         made = cls({**document, "rows": ()})
         del made.rows
@@ -367,8 +367,8 @@ class Answer(Rows):
         self.elapsed_ms = float(document.get("elapsed_ms") or 0.0)
 
     @classmethod
-    def _of_arrow(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
-        made = super()._of_arrow(document, cells)
+    def of_arrow_cells(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
+        made = super().of_arrow_cells(document, cells)
         made.grouping = cells.list_grouping()
         return made
 

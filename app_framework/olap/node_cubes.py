@@ -407,7 +407,7 @@ def _convert_in_bulk(kind: type[R], document: Document, result: ArrowCellSet | R
     from app_framework.olap.execution import arrow
 
     table = arrow.copy_table(result)
-    return kind._of_arrow(document, ArrowCells(table, arrow.list_zones(table.schema)))
+    return kind.of_arrow_cells(document, ArrowCells(table, arrow.list_zones(table.schema)))
 
 
 async def _convert_cells(cells: CellSet) -> Answer:
