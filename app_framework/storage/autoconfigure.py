@@ -10,12 +10,7 @@ from typing import Any, ClassVar, Protocol
 
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again
 from app_framework._internal.system.machine import raise_file_limit
-from app_framework.boot import (
-    ConditionContext,
-    Lifecycle,
-    Outcome,
-    on_condition,
-)
+from app_framework.boot import ConditionContext, Lifecycle, Outcome, on_condition
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.cluster.decision_store import DECISIONS
 from app_framework.cluster.errors import NoQuorumError, StorageInUseError

@@ -6,12 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from app_framework._internal.files.disk import advise_on_disk
-from app_framework.client.documents.errors import (
-    ConcurrencyError as ConcurrencyError,
-    DocumentConflictError as DocumentConflictError,
-    DocumentExistsError as DocumentExistsError,
-    ReplicationTimeoutError as ReplicationTimeoutError,
-)
 from app_framework.errors import FrameworkError, ServiceUnavailableError, UserError
 
 

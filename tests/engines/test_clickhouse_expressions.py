@@ -11,7 +11,7 @@ from clickhouse_connect.driver.client import Client
 from app_framework.engines.connection import open_engine
 from app_framework.engines.engine import EngineSettings
 from app_framework.engines.errors import EngineUnavailableError
-from app_framework.engines.rows import EngineRows
+from app_framework.engines.statements import EngineStatements
 from tests.engines.generated_values import check_expressions, draw_likes, write_values
 from tests.engines.one_table import ADDRESS, asked, over
 from tests.examples import sample
@@ -29,7 +29,7 @@ def test_like_is_equal(client: Client, tmp_path: Path, seed: int) -> None:
 
 
 def test_a_column_with_a_new_type_is_refused(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(EngineRows, "version", 1)  # so that no `refresh` comes
+    monkeypatch.setattr(EngineStatements, "version", 1)  # so that no `refresh` comes
     client.command("CREATE TABLE exact.facts ENGINE = MergeTree ORDER BY () AS SELECT 1 AS id, toInt32(3) AS v")
     with over({"engine": "w/exact.facts"}, url=ADDRESS).run() as context:
         client.command("ALTER TABLE exact.facts MODIFY COLUMN v Decimal(8, 2)")

@@ -139,7 +139,6 @@ class AppProperties(ConfigProperties, prefix="app"):
         return name
 
     def open_inventory(self) -> Inventory:
-        """Return the inventory of the data folder."""
         """Return the record of the files in the data folder."""
         from app_framework._internal.files.inventory import Inventory  # it loads SQLite
 

@@ -14,7 +14,7 @@ import yaml
 from app_framework.boot import ApplicationContext, Status
 from app_framework.engines.errors import EngineUnavailableError
 from app_framework.engines.health import EngineHealth
-from app_framework.engines.rows import EngineRows
+from app_framework.engines.statements import EngineStatements
 from app_framework.errors import UserError
 from app_framework.olap import CubeQuery, Drillthrough, Manager, QueryError
 from app_framework.olap.execution import cube_reader
@@ -128,7 +128,7 @@ def test_a_drillthrough_is_refused_only_with_the_changed_column(
 @pytest.fixture
 def one_refresh(monkeypatch: pytest.MonkeyPatch) -> None:
     """Stops the clock of `refresh`, in a version for which nothing is cached."""
-    monkeypatch.setattr(EngineRows, "version", time.time_ns())
+    monkeypatch.setattr(EngineStatements, "version", time.time_ns())
 
 
 @pytest.mark.usefixtures("one_refresh")

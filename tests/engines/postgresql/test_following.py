@@ -9,7 +9,7 @@ import pytest
 from websockets.sync.client import connect
 
 from app_framework.database import Database, Insert
-from app_framework.engines.rows import EngineRows
+from app_framework.engines.statements import EngineStatements
 from app_framework.olap.continuous import service
 from tests.engines.postgresql.databases import ForeignDatabase
 from tests.olap.access.viewer_shop import prepare
@@ -35,7 +35,7 @@ def test_followers_get_the_rows_of_each_refresh_and_a_new_one_no_older_ones(
 ) -> None:
     database.execute("CREATE TABLE sold AS SELECT 'alp' AS shop, 1 AS total")
     refreshes = [1]
-    monkeypatch.setattr(EngineRows, "version", property(lambda _: len(refreshes)))
+    monkeypatch.setattr(EngineStatements, "version", property(lambda _: len(refreshes)))
     monkeypatch.setattr(service, "LOOK_AT_CLOCK_S", 0.01)
 
     def sell() -> None:

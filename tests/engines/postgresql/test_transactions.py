@@ -22,7 +22,7 @@ from app_framework.engines.engine import CellEngine, EngineSettings
 from app_framework.engines.errors import EngineAwayError, EngineUnavailableError
 from app_framework.engines.health import EngineHealth
 from app_framework.engines.postgresql import transaction
-from app_framework.engines.rows import EngineRows
+from app_framework.engines.statements import EngineStatements
 from app_framework.engines.translation import EngineQuery
 from app_framework.olap import CubeQuery, Drillthrough, Manager
 from app_framework.security.cube_rules import ReadablePart
@@ -185,7 +185,7 @@ def test_a_column_with_a_new_type_is_refused(database: ForeignDatabase) -> None:
 def test_a_migration_that_the_snapshot_does_not_see_is_refused(
     database: ForeignDatabase, address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(EngineRows, "version", 1)
+    monkeypatch.setattr(EngineStatements, "version", 1)
     database.execute("DROP VIEW slow; ALTER TABLE facts ADD exact numeric(5,2) DEFAULT 0.25")
     with facts(address).run() as context, ThreadPoolExecutor() as pool, database.connect() as job:
         job.execute("ALTER TABLE facts DROP v; ALTER TABLE facts RENAME exact TO v")  # which rewrites nothing
