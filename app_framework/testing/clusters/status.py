@@ -35,7 +35,7 @@ def read_status(context: ApplicationContext) -> NodeStatus:
         joined = [
             (name, data_cube) for name, data_cube in distribution.data_cubes.items() if data_cube.state != "stopped"
         ]
-        data_cubes = [(name, cube.cluster, cube.application, cube._find_newest()) for name, cube in joined]
+        data_cubes = [(name, cube.cluster, cube.application, cube.find_newest_version()) for name, cube in joined]
         for name, query_cube in distribution.query_cubes.items():
             known = list_known_versions(query_cube.registry) if query_cube.registry else {}
             query_cubes += (
