@@ -368,6 +368,7 @@ class Answer(Rows):
 
     @classmethod
     def of_arrow_cells(cls, document: Mapping[str, Any], cells: ArrowCells) -> Self:
+        """Return an answer whose cells and groupings stay in Arrow."""
         made = super().of_arrow_cells(document, cells)
         made.grouping = cells.list_grouping()
         return made

@@ -9,7 +9,7 @@ import pytest
 from app_framework.distribution.copies.cube import CopiedCube
 from app_framework.distribution.copies.remote_cube import RemoteCube
 from app_framework.distribution.placement import cube as _placed  # noqa: F401 - it defines a kind of cube
-from app_framework.olap import restricted_cube as _restricted  # noqa: F401
+from app_framework.olap.access import restricted_cube as _restricted  # noqa: F401
 from app_framework.olap.access.reads import READS
 from app_framework.olap.interfaces import Queryable
 from app_framework.olap.scenarios import side_by_side as _side_by_side  # noqa: F401
