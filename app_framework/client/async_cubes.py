@@ -76,7 +76,7 @@ class AsyncCubes:
         """
         queries = [query_document(**query) for query in questions]
         return [
-            self[query.pop("cube")].attach_source(answer, query) if isinstance(answer, Answer) else answer
+            _attach_source(self[query.pop("cube")], answer, query) if isinstance(answer, Answer) else answer
             for query, answer in zip(queries, await self._access.query_all(queries), strict=True)
         ]
 
@@ -187,8 +187,8 @@ class AsyncCube:
             ProblemError: if the query has errors. The attribute ``errors`` lists all of them.
             UnavailableProblemError: if a required node does not respond.
         """
-        await self.check_measures(query)
-        return self.attach_source(await self.access.query(self.name, query), query)
+        await check_measures(self, query)
+        return _attach_source(self, await self.access.query(self.name, query), query)
 
     @with_parameters_of(write_query)
     def follow(self, query: Document) -> AsyncFollowing:
@@ -202,7 +202,7 @@ class AsyncCube:
         Raises:
             MissingLibraryError: if pyarrow is not installed.
         """
-        await self.check_measures(query)
+        await check_measures(self, query)
         return await self._ask_arrow("query", query)
 
     @with_parameters_of(write_query)
@@ -211,13 +211,13 @@ class AsyncCube:
 
         ``Path("flights.xlsx").write_bytes(cube.query_xlsx("flights", "origin"))``
         """
-        await self.check_measures(query)
+        await check_measures(self, query)
         return await self.ask("query", query, XLSX)
 
     @with_parameters_of(write_query)
     async def explain(self, query: Document) -> dict[str, Any]:
         """Return how a query is executed: ``plan``, ``sql``, ``parameters``, ``nodes``, ``elapsed_ms``."""
-        await self.check_measures(query)
+        await check_measures(self, query)
         found: dict[str, Any] = json.loads(await self.ask("explain", query))
         return found
 
@@ -364,16 +364,18 @@ class AsyncCube:
         warn_of_hints(json.loads((table.schema.metadata or {}).get(b"hints", "[]")))
         return table
 
-    def attach_source(self, answer: Answer, query: Document) -> Answer:
-        """Let an answer know its cube and its query."""
-        answer.source = AnswerSource(self, query)
-        answer.accepts_marks = query.get("unavailable") == "partial"
-        return answer
-
-    async def check_measures(self, query: Document) -> None:
-        """Refuse a query without measures, and name those of the cube."""
-        if not query["measures"]:
-            raise ValueError(f"name at least one measure of cube {self.name!r}: {', '.join(await self.measures())}")
-
     def __repr__(self) -> str:
         return f"<AsyncCube {self.name!r} of {self.access.place}>"
+
+
+def _attach_source(cube: AsyncCube, answer: Answer, query: Document) -> Answer:
+    """Let an answer know its cube and its query."""
+    answer.source = AnswerSource(cube, query)
+    answer.accepts_marks = query.get("unavailable") == "partial"
+    return answer
+
+
+async def check_measures(cube: AsyncCube, query: Document) -> None:
+    """Refuse a query without measures, and name those of the cube."""
+    if not query["measures"]:
+        raise ValueError(f"name at least one measure of cube {cube.name!r}: {', '.join(await cube.measures())}")

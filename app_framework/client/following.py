@@ -63,7 +63,7 @@ class AsyncFollowing:
             ProblemError: if the node cannot run the query and a retry would not help.
         """
         try:
-            while (news := await self.next_with_failures()) is not None:
+            while (news := await self._next_with_failures()) is not None:
                 yield news
         finally:
             if not self._is_entered:  # nobody else would close it
@@ -104,7 +104,7 @@ class AsyncFollowing:
     async def _open(self) -> None:
         await anext(self._news, None)
 
-    async def next_with_failures(self) -> Answer | Exception | None:
+    async def _next_with_failures(self) -> Answer | Exception | None:
         """Return the next answer or temporary failure; None after the end."""
         return None if self._is_closed else await self._access.run_in_loop(self._wait(None))
 
@@ -196,7 +196,7 @@ class Following:
 
         The first answer after an error is yielded even if it is the same as before.
         """
-        while (news := complete(self._twin.next_with_failures())) is not None:
+        while (news := complete(self._twin._next_with_failures())) is not None:
             yield news
 
     next = blocking(AsyncFollowing.next)

@@ -120,6 +120,7 @@ async def use_cubes(cubes: Any, log: Transcript, owners: str) -> None:
     for book in (await call(sales.query_xlsx, "orders", "region"), await call(sales.drillthrough_xlsx, {"day": DAY})):
         note(zipfile.ZipFile(io.BytesIO(book)).read("xl/worksheets/sheet1.xml"))
     note(await call(sales.ask, "query", {"measures": ["revenue"], "levels": ["day"]}, "text/csv"))
+    note(await call(sales.export, "query", {"measures": ["revenue"]}, "text/csv"))
     assert {"plan", "sql", "nodes"} <= (await call(sales.explain, "orders")).keys()
     note(sorted(await call(sales.measures)), sorted((await call(sales.levels)).items()))
     note((await call(sales.discovery))["name"], (await call(cubes.discovery))["manager"])
