@@ -51,7 +51,7 @@ MAY_IMPORT: dict[str, tuple[str, ...]] = {
     "backup": ("files",),
     "client": (),
     "web": ("security",),
-    "studio": ("database", "documents", "files", "inference", "olap", "security", "web"),
+    "studio": ("database", "documents", "files", "inference", "olap", "security", "storage", "web"),
     "login": ("cluster", "security", "web"),
     "mcp": ("database", "olap", "security", "web"),
     "sql_endpoint": ("database", "olap", "security", "web"),
