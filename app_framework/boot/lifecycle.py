@@ -466,7 +466,7 @@ def _interrupt_blocking_call(timeout_s: float) -> contextlib.AbstractContextMana
 
 def _raise_blocked(frame: FrameType | None) -> None:
     """Interrupt a call made by a component, but not the event loop while it waits, because that would end the loop."""
-    runner_codes = {LifecycleRunner._within.__code__, LifecycleRunner._finalize.__code__}
+    runner_codes = {LifecycleRunner._within.__code__, LifecycleRunner._finalize.__code__}  # noqa: SLF001
     while frame is not None:
         if frame.f_code in runner_codes:
             raise _BlockedError

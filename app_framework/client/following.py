@@ -196,7 +196,7 @@ class Following:
 
         The first answer after an error is yielded even if it is the same as before.
         """
-        while (news := complete(self._twin._next_with_failures())) is not None:
+        while (news := complete(self._twin._next_with_failures())) is not None:  # noqa: SLF001
             yield news
 
     next = blocking(AsyncFollowing.next)

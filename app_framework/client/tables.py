@@ -350,7 +350,7 @@ class KeyedTable:
     execute = blocking(AsyncKeyedTable.execute)
 
     def __repr__(self) -> str:
-        return f"<KeyedTable {self.name!r} through {self._twin._access.place}>"
+        return f"<KeyedTable {self.name!r} through {self._twin._access.place}>"  # noqa: SLF001
 
 
 def _encode_exact_json(body: object) -> bytes:

@@ -95,7 +95,7 @@ class NodeConsensusStore(FollowedStore):
 
         async def written(store: ConsensusStore) -> int:
             copy = self._node.store_copy  # read before the write, after which the node may be in another cluster
-            new = await store._write(action, key, value, revision, op_id)
+            new = await store._write(action, key, value, revision, op_id)  # noqa: SLF001
             if copy is not None:
                 copy.take(Change(key, value, new))
             return new

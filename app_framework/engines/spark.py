@@ -343,7 +343,7 @@ def _read_cells(frame: DataFrame) -> pa.Table:
     client = frame.sparkSession.client
     pieces = []
     size = 0
-    with closing(client.to_table_as_iterator(frame._plan.to_proto(client), {})) as arriving:
+    with closing(client.to_table_as_iterator(frame._plan.to_proto(client), {})) as arriving:  # noqa: SLF001
         for piece in arriving:
             if isinstance(piece, pa.Table):
                 size += piece.nbytes

@@ -263,7 +263,7 @@ class DirectoryFeed:
 
 async def recognise_renamed_feeds(feeds: Sequence[DirectoryFeed], *, are_all: bool) -> None:
     """Give the feeds of a database the receipts of their former names. See `adopt_receipts`."""
-    database = feeds[0]._database
+    database = feeds[0]._database  # noqa: SLF001
 
     def adopt(cursor: Cursor) -> None:
         database.snapshots.prepare_ledger()

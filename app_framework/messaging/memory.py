@@ -157,7 +157,7 @@ class MemoryNetwork:
 
 def router_of(network: MemoryNetwork) -> MemoryRouter:
     """Return the state of a network, for its buses and for simulated clusters."""
-    return network._router
+    return network._router  # noqa: SLF001
 
 
 def _list_directions(a: str, b: str, *, one_way: bool) -> tuple[tuple[str, str], ...]:

@@ -47,7 +47,7 @@ class OpenedCube(Cube):
             if (cube := reference()) is None:
                 _close_node(other)
             elif other.identity == node.identity:
-                cube._close("was closed when its table was opened again. To keep both, give data frames other names")
+                cube._close("was closed when its table was opened again. To keep both, give data frames other names")  # noqa: SLF001
         print(node.summary)  # noqa: T201 - the names that the next cell needs
 
     def define(self, /, **fields: str | Mapping[str, Any]) -> None:

@@ -120,16 +120,16 @@ class NodeCubeAccess(CubeAccess):
     def restrict(self, principal: Principal | None) -> Self:
         """Return the access to the parts of the cubes that a user may read."""
         seen = copy(self)
-        seen._given = self._given.seen_by(principal)
-        if seen._given is not self._given or self._given is self._given.unrestricted():  # rights never grow
-            seen._find_user = seen._find_key_owner = lambda: principal
+        seen._given = self._given.seen_by(principal)  # noqa: SLF001
+        if seen._given is not self._given or self._given is self._given.unrestricted():  # rights never grow  # noqa: SLF001
+            seen._find_user = seen._find_key_owner = lambda: principal  # noqa: SLF001
         return seen
 
     def lift_rules(self) -> Self:
         """Return the access to the whole cubes."""
         whole = copy(self)
-        whole._given = self._whole
-        whole._find_user = whole._find_key_owner = lambda: NoUser.APPLICATION
+        whole._given = self._whole  # noqa: SLF001
+        whole._find_user = whole._find_key_owner = lambda: NoUser.APPLICATION  # noqa: SLF001
         return whole
 
     async def run_in_loop(self, work: Work[T]) -> T:
@@ -140,7 +140,7 @@ class NodeCubeAccess(CubeAccess):
     async def describe(self, cube: str | None, /, *, for_display: bool = False) -> dict[str, Any]:
         """Return a description. It waits for nothing, so blocking callers can have it in the event loop, too."""
         access = self.with_mode(is_blocking=False) if asyncio._get_running_loop() is self._loop else self
-        return await access._describe(cube)
+        return await access._describe(cube)  # noqa: SLF001
 
     @in_node
     async def _describe(self, cube: str | None) -> dict[str, Any]:

@@ -106,7 +106,7 @@ class ViewerAuthenticator(Authenticator):
         token = token.lstrip()
         if scheme.lower() != "bearer" or not token.startswith(_PREFIX):
             return await self._others.authenticate(authorization)
-        viewer = self._tokens._read(token)
+        viewer = self._tokens._read(token)  # noqa: SLF001
         if viewer is None:
             raise UnauthenticatedError("a viewer's token that is damaged, or of another secret or application")
         if viewer.expires_s <= time.time():

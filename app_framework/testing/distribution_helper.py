@@ -744,7 +744,7 @@ class DistributionTestHelper(NetworkFaults):
 
 def find_cluster(helper: DistributionTestHelper) -> ApplicationCluster | None:
     """Return the cluster of a test, for the plugin. As a method, it would be promised to users."""
-    return helper._cluster
+    return helper._cluster  # noqa: SLF001
 
 
 def _parse_signed_seconds(time: Duration) -> float:

@@ -75,7 +75,7 @@ def run_and_shrink(
         first.cluster.modules.restore()
         vars(item).pop("_instance", None)  # a test in a class gets a new object
         if item.getparent(pytest.Class) is not None:
-            item._obj = None  # type: ignore[attr-defined]
+            item._obj = None  # type: ignore[attr-defined]  # noqa: SLF001
         item.stash[faults_key] = faults
         try:
             return run()

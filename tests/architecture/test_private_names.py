@@ -1,6 +1,9 @@
-"""The private names of libraries that the framework uses. Their versions have upper bounds in pyproject.toml."""
+"""The private names that files use: few of the framework's own, and those of libraries with upper bounds."""
 
+import json
 import re
+import subprocess
+import sys
 import tomllib
 from importlib import import_module
 from pathlib import Path
@@ -8,7 +11,10 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
-from tests.architecture.source_tree import ROOT
+from tests.architecture.source_tree import PACKAGE, ROOT, modules
+
+EXEMPTIONS_MAX = 150
+EXTENDING_LIBRARIES = ("app_framework/messaging/nats_client.py", "app_framework/testing/simulation")
 
 # Many are attributes of instances, so the test looks for them in the source of their modules.
 PRIVATE_NAMES = {
@@ -42,3 +48,24 @@ def test_these_libraries_have_upper_bounds() -> None:
     requirements = map(Requirement, [*project["dependencies"], *project["optional-dependencies"]["sql"]])
     capped = {each.name for each in requirements if any(bound.operator == "<" for bound in each.specifier)}
     assert set(PRIVATE_NAMES) - capped == {"asyncpg"}  # which no starter installs
+
+
+def test_few_uses_of_private_members_are_exempt_from_the_linter() -> None:
+    options = ["--select=SLF001", "--ignore-noqa", "--config=lint.per-file-ignores={}", "--output-format=json"]
+    command = [sys.executable, "-m", "ruff", "check", "--exit-zero", "--no-cache", *options, PACKAGE]
+    command.append(f"--extend-exclude={','.join(EXTENDING_LIBRARIES)}")
+    uses = json.loads(subprocess.run(command, cwd=ROOT, capture_output=True, check=True).stdout)
+    assert 0 < len(uses) <= EXEMPTIONS_MAX
+
+
+def test_no_module_imports_a_private_name_of_another() -> None:
+    """The rule of ruff for this is a preview, and overlooks imports within one package."""
+    imports = re.compile(rf"^ *from {PACKAGE}\S* import (\([^)]*\)|.*)", re.MULTILINE)
+    private = re.compile(r"(?<!as )\b_[A-Za-z]\w*")
+    found = [
+        f"{module.name}: {name}"
+        for module in modules()
+        for names in imports.findall(module.path.read_text(encoding="utf-8"))
+        for name in private.findall(names)
+    ]
+    assert found == []

@@ -97,7 +97,7 @@ def _add_lock(method: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(method)
     def call(cursor: CuttableCursor, *args: Any, **options: Any) -> Any:
         connection = cursor.connection
-        with connection._lock:
+        with connection._lock:  # noqa: SLF001
             connection.refuse_if_cut()
             return method(cursor, *args, **options)
 
@@ -119,5 +119,5 @@ class CuttableCursor(sqlite3.Cursor):
 
     @override
     def close(self) -> None:
-        with self.connection._lock:
+        with self.connection._lock:  # noqa: SLF001
             super().close()

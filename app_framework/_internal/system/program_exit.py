@@ -42,8 +42,8 @@ class ProgramExit:
         ABANDONED.update(threads)
         self._tasks += tasks
         if self._wait_for_all is None:
-            self._wait_for_all = threading._shutdown  # type: ignore[attr-defined]
-            threading._shutdown = self._shut_down  # type: ignore[attr-defined]
+            self._wait_for_all = threading._shutdown  # type: ignore[attr-defined]  # noqa: SLF001
+            threading._shutdown = self._shut_down  # type: ignore[attr-defined]  # noqa: SLF001
         is_interactive = hasattr(sys, "ps1") or sys.flags.inspect
         if sys.gettrace() is None and not is_interactive:  # debuggers and coverage keep their tracer
             *_, (outermost, _) = traceback.walk_stack(sys._getframe())

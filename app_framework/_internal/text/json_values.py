@@ -56,4 +56,4 @@ def encode_answer(answer: DocumentAnswer) -> Any:
     def read_decimal(text: str) -> float | str:
         return number if isinstance(number := exact_number(text), float) else text
 
-    return to_json_value(answer._to_document(), read_decimal)
+    return to_json_value(answer._to_document(), read_decimal)  # noqa: SLF001

@@ -56,7 +56,7 @@ def is_customised(handler: logging.Handler) -> bool:
     is_plain = (
         formatter is None
         or type(formatter).__module__ == "uvicorn.logging"
-        or (type(formatter) is logging.Formatter and formatter._fmt == logging.BASIC_FORMAT)
+        or (type(formatter) is logging.Formatter and formatter._fmt == logging.BASIC_FORMAT)  # noqa: SLF001
         or hasattr(handler, "_gunicorn")
     )
     return type(handler) is not logging.StreamHandler or bool(handler.filters) or not is_plain

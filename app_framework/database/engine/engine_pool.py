@@ -87,7 +87,7 @@ class EnginePool:
     """
 
     def __init__(self, lender: EnginePool | None = None) -> None:
-        self._idle: list[Engine] = [] if lender is None else lender._idle
+        self._idle: list[Engine] = [] if lender is None else lender._idle  # noqa: SLF001
         self._lent = lender is not None
         self._used: dict[RecycledEngine, None] = {}
 

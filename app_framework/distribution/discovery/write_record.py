@@ -70,7 +70,7 @@ class WriteRecord:
         """Return the record with what one query cube has seen."""
         record = replace(self, missed=self.missed | missed)
         for versions in announced:
-            record = record._advance(versions)
+            record = record._advance(versions)  # noqa: SLF001
         return record
 
     def accept(self) -> WriteRecord:

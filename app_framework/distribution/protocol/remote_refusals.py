@@ -9,4 +9,4 @@ from app_framework.messaging.errors import RemoteError
 
 def is_refusal(error: RemoteError, kind: type[MemoryLimitError | UnreadableBodyError]) -> bool:
     """Return whether another node has raised an error of a class."""
-    return error.facts.get("_refusal") == kind._refusal
+    return error.facts.get("_refusal") == kind._refusal  # noqa: SLF001

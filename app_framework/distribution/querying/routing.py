@@ -163,7 +163,7 @@ class RoutingTable:
             for id_ in holders.keys() - group:
                 holders[id_] = replace(holders[id_], masked={level: claimed.union(holders[id_].masked.get(level, ()))})
         table = copy(self)
-        table._shares = _group_members(level, holders.values())
+        table._shares = _group_members(level, holders.values())  # noqa: SLF001
         return table
 
     def avoid(self, incomplete: Mapping[str, Set[object]]) -> RoutingTable:
@@ -176,7 +176,7 @@ class RoutingTable:
                 complete = tuple(id_ for id_ in ids if member not in incomplete.get(id_, ()))
                 shares.setdefault(complete or ids, set()).add(member)
         table = copy(self)
-        table._shares = {ids: frozenset(members) for ids, members in sorted(shares.items())}
+        table._shares = {ids: frozenset(members) for ids, members in sorted(shares.items())}  # noqa: SLF001
         return table
 
     def list_held(self, id_: str, level: str) -> Members:

@@ -80,7 +80,7 @@ class ChangeVector:
         """Return the smallest vector that covers this one and the others."""
         numbers = dict(self._numbers)
         for other in others:
-            for log, number in other._numbers.items():
+            for log, number in other._numbers.items():  # noqa: SLF001
                 if number > numbers.get(log, 0):
                     numbers[log] = number
         return ChangeVector(numbers)
@@ -152,7 +152,7 @@ class VectorSeries:
     def __init__(self, base: ChangeVector, log: str) -> None:
         self.base = base
         self._log = log
-        self._numbers = base.advance(log, 1)._numbers
+        self._numbers = base.advance(log, 1)._numbers  # noqa: SLF001
         entries = [entry_text(entry_log, number) for entry_log, number in self._numbers.items()]
         place = list(self._numbers).index(log)
         tag, _, file = log.partition("-")
@@ -162,8 +162,8 @@ class VectorSeries:
     def at(self, number: int) -> ChangeVector:
         """Return the vector with a number for the log."""
         vector = ChangeVector.__new__(ChangeVector)
-        vector._numbers = {**self._numbers, self._log: number}
-        vector._text = f"{self._before}{number}{self._after}"
+        vector._numbers = {**self._numbers, self._log: number}  # noqa: SLF001
+        vector._text = f"{self._before}{number}{self._after}"  # noqa: SLF001
         return vector
 
 

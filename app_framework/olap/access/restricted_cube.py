@@ -101,7 +101,7 @@ class ReadableCube(Cube):
         return self._blank.models.find_model(roles) if roles else self._blank.model
 
     def _find_defined(self, model: CubeModel) -> DefinedMeasures:
-        return Cube._find_defined(self._blank, model)
+        return Cube._find_defined(self._blank, model)  # noqa: SLF001
 
     def _model_for(self, query: CubeQuery) -> tuple[CubeModel, tuple[QueryProblem, ...]]:
         shared, problems = self._define(query)
@@ -122,7 +122,7 @@ class ReadableCube(Cube):
     def _crowd(self) -> Crowd | None:
         """The readers who may share their statements, None if the rule or an engine does not allow it."""
         if self._blank is not self:
-            return self._blank._crowd
+            return self._blank._crowd  # noqa: SLF001
         rule = MemberRule.of(self._whole.model, self.model.joins.rule) if self.outside is None else None
         return None if rule is None else Crowd(rule, self.database, self.model.joins, self.reader)
 
@@ -211,7 +211,7 @@ class ReadableCube(Cube):
         if not self._part.is_restricted:
             return super().discovery()
         model = self._find_model()
-        shared = model.remember("description", partial(self._blank._describe, model))
+        shared = model.remember("description", partial(self._blank._describe, model))  # noqa: SLF001
         return without_definitions({**shared, "model": self.fingerprint})  # which copies all of it
 
     def explain_reading(self, reading: Reading[list[Row]], query: CubeQuery, elapsed_ms: float) -> dict[str, object]:

@@ -300,8 +300,8 @@ class _CubeBuilder:
         """Return the model with only these levels from measures, and whether it has no errors otherwise."""
         reader = ExpressionReader(self.database, checks_rows=self.reader.checks_rows)
         draft = replace(self, reader=reader, rows=RowReader(reader, self._joins))
-        draft._dimensions.measured = measured
-        return draft._model(), not reader.problems
+        draft._dimensions.measured = measured  # noqa: SLF001
+        return draft._model(), not reader.problems  # noqa: SLF001
 
     def extended(self, model: CubeModel) -> CubeModel:
         """Return a model of this cube with the measures that it lacks."""

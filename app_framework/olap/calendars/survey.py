@@ -82,7 +82,7 @@ class Survey:
         if not self.is_named:
             name = self.join.table.name
             first = self.tree.at({name: f"(FROM {self.tree.source(name)} LIMIT {SAMPLE_ROWS})"})
-            sample = replace(self, tree=first)._count_dates()
+            sample = replace(self, tree=first)._count_dates()  # noqa: SLF001
             if sample.rows - sample.days > SAMPLE_ROWS / 2 and not sample.numbered:
                 return sample
         return self._count_dates()

@@ -57,7 +57,7 @@ class CubesSection(StudioSection):
     def seen_by(self, principal: Principal | None) -> CubesSection:
         """Return the section with the cubes that a user may read."""
         seen = copy(self)
-        seen._manager = lambda: self._manager().seen_by(principal)
+        seen._manager = lambda: self._manager().seen_by(principal)  # noqa: SLF001
         return seen
 
     async def items(self, base_url: str) -> Sequence[StudioItem]:

@@ -92,7 +92,7 @@ class MysqlQuery(DescribedQuery):
             return super().columns(connection)
         with self._describe(connection) as cursor:
             # The public `description` tells neither texts from bytes, nor the digits of a decimal from its sign.
-            return index_columns((field.name, _describe_field(field)) for field in cursor._result.fields)
+            return index_columns((field.name, _describe_field(field)) for field in cursor._result.fields)  # noqa: SLF001
 
     @override
     def _select(self, connection: Connection, table: TableSchema) -> list[Selection]:

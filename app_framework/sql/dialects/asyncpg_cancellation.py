@@ -30,7 +30,7 @@ async def cancel_and_terminate(driver: Any, timeout_s: float) -> None:
     is_sent = asyncio.get_running_loop().create_future()
     try:
         async with asyncio.timeout(timeout_s):
-            await driver._cancel(is_sent)  # the public `close` calls this in the driver's task
+            await driver._cancel(is_sent)  # the public `close` calls this in the driver's task  # noqa: SLF001
         await is_sent
     finally:
         driver.terminate()

@@ -167,7 +167,7 @@ def _enable_keepalives(_: object, entry: ConnectionPoolEntry) -> None:
     """Let asyncpg notice a server that is gone without a word, as libpq does. It has no setting for that."""
     driver: Any = entry.driver_connection
     with suppress(AttributeError, OSError):  # such as a Unix socket
-        channel = driver._transport.get_extra_info("socket")
+        channel = driver._transport.get_extra_info("socket")  # noqa: SLF001
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, parameter in _SOCKET_OPTIONS.items():
             if hasattr(socket, option):

@@ -28,7 +28,7 @@ def run() -> None:
         migration.impl.__class__ = PostgresqlOperations
         vars(migration.impl)["replaces_enums"] = context.config.attributes.get("replaces_enums", False)
     # The transaction has begun with the lock. `autocommit_block` has to know it to commit it.
-    migration._transaction = connection.get_transaction()
+    migration._transaction = connection.get_transaction()  # noqa: SLF001
     with context.begin_transaction():
         context.run_migrations()
 

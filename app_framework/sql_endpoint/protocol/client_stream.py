@@ -99,7 +99,7 @@ class ClientStream:
         Raises:
             SqlError: the client has sent more before. Somebody on the way could have added it.
         """
-        if self._reader._buffer:  # type: ignore[attr-defined]  # asyncio has no public way to it
+        if self._reader._buffer:  # type: ignore[attr-defined]  # asyncio has no public way to it  # noqa: SLF001
             raise SqlError("Unencrypted data came after the request for TLS.", PROTOCOL_VIOLATION)
         check_open(self._writer)
         self._writer.write(b"S")

@@ -45,7 +45,7 @@ class _TestedCube:
         return self._node.wait(self._node.cube.explain(query))
 
     def _list_nodes_sync(self, tree: str, query: CubeQuery) -> object:
-        return self._node.wait(cast("Any", self._node.cube)._started.list_nodes(tree, query))
+        return self._node.wait(cast("Any", self._node.cube)._started.list_nodes(tree, query))  # noqa: SLF001
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._node.cube, name)

@@ -156,7 +156,7 @@ class MortalStore(ConsensusStore):
 
     @override
     async def _write(self, action: str, key: str, value: bytes | None, revision: int, op_id: str) -> int:
-        return await self._alive(self._store._write)(action, key, value, revision, op_id)
+        return await self._alive(self._store._write)(action, key, value, revision, op_id)  # noqa: SLF001
 
     @override
     async def entries(self, prefix: str = "") -> tuple[Entry, ...]:
