@@ -35,7 +35,7 @@ from app_framework.web.serving.disconnect import while_connected
 SCENARIOS = CUBES_PAGE + "/{cube}/scenarios"
 SHOWN_MAX = 1_000
 """The most rows that the editor shows, and that one request edits."""
-_CELL_FIELDS = ("cube", "coordinates", "where", "any", "define", "time-zone")
+_CELL_FIELDS = ("cube", "measure", "coordinates", "where", "any", "define", "time-zone")
 
 
 class Selection(RequestBody):
@@ -84,10 +84,12 @@ class EditedRow(RequestBody):
 
 
 class Change(Selection):
-    """Edited rows, or a percentage with the totals that its preview has shown."""
+    """Edited rows, the steps that settle a conflict, or a percentage with the totals that its preview has shown."""
 
     token: str
     rows: list[EditedRow] = Field([], max_length=SHOWN_MAX)
+    # Successive edits of one row, one commit each. The first overwrites the planned row, so no page may stop after it.
+    steps: list[EditedRow] = Field([], max_length=3)
     percentage: Percentage | None = None
     preview: dict[str, Any] | None = None
 
@@ -150,14 +152,16 @@ def add_scenario_routes(router: APIRouter) -> None:
     async def change_rows(
         cube: str, name: str, body: JsonBody[Change], request: Request, manager: Autowired[Manager]
     ) -> Response:
-        """Change rows of a scenario in one commit, unless it was written to since the token was read."""
+        """Change rows of a scenario in one commit or in `steps`, unless it was written to since the token was read."""
         scenario = Scenario(manager, cube, name, access_of(request))
         table = scenario.find_table(body.table)
         async with turn:
             if body.token != scenario.token:
                 raise refuse_stale("The scenario has changed since these rows were read")
             edits = await _list_edits(scenario, table, body)
-            commit = await scenario.commit(table, edits)
+            batches = [[edit] for edit in edits] if body.steps else [edits]
+            for batch in batches:
+                commit = await scenario.commit(table, batch)
         note_write(request, branch=name, table=body.table, rows=len(edits), version=commit.version)
         return json_page({"token": scenario.token, "rows": len(edits)})
 
@@ -176,13 +180,16 @@ def add_scenario_routes(router: APIRouter) -> None:
 
 
 async def _list_edits(scenario: Scenario, table: PlanningTable, body: Change) -> list[Edit]:
-    if body.percentage is not None and not body.rows:
+    if body.steps and (body.rows or not all(step.before or step.after for step in body.steps)):
+        raise WriteRefusedError("Each of the `steps` changes a row, and they replace `rows`.")
+    rows = body.rows or body.steps
+    if body.percentage is not None and not rows:
         scaled = await _scale(scenario, body, body.percentage)
         if body.preview != _summarize(scaled):
             raise refuse_stale("These rows have changed since the preview")
         edits = scaled.edits
     elif body.percentage is None and body.cell is None and body.preview is None:
-        edits = [Edit(_check_row(table, row.before), _check_row(table, row.after)) for row in body.rows]
+        edits = [Edit(_check_row(table, row.before), _check_row(table, row.after)) for row in rows]
     else:
         raise WriteRefusedError("A change has either `rows`, or a `percentage` with its `cell` and `preview`.")
     if not any(edit.before or edit.after for edit in edits):

@@ -28,6 +28,11 @@ schemas:
         dimensions: {City: [city], Item: [item]}
         measures:
           revenue: {sum_product: [units, price], format: "#,##0.00"}
+          bread: {filter: revenue, where: {item: bread}}
+          graz_bread: {filter: bread, any: [{city: Graz}, {city: Wels}]}
+          bread_tax: {formula: bread * rate}
+          bread_share: {formula: bread / revenue}
+          in_graz: {at: revenue, members: {city: Graz}}
           rate: {lookup: market.tax, visible: false}
           tax: {formula: revenue * rate, format: "#,##0.00"}
   Visits:

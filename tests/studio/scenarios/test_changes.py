@@ -155,3 +155,30 @@ def test_the_parts_of_a_cube_have_scenarios(tmp_path):
         http.post(f"{plan.path}/changes", json=body | preview).raise_for_status()
         plan.approve().raise_for_status()
         assert http.post("/cubes/shop/query", json={"measures": ["guests"]}).json()["rows"] == [[15]]
+
+
+@pytest.mark.parametrize(
+    ("cell", "count"),
+    [
+        ({"measure": "revenue"}, 253),
+        ({"measure": "bread"}, 251),
+        ({"measure": "bread", "coordinates": {"city": "Graz"}}, 1),
+        ({"measure": "bread", "coordinates": {"item": "cake"}}, 0),
+        ({"measure": "bread", "where": {"item": ["cake", "bread"], "city": "Graz"}}, 1),
+        ({"measure": "bread", "where": {"item": "cake"}}, 0),
+        ({"measure": "graz_bread"}, 1),
+        ({"measure": "graz_bread", "any": [{"item": "cake"}, {"item": "bread"}]}, 1),
+        ({"measure": "bread_tax"}, 251),
+        ({"measure": "bread_share"}, 253),
+        ({"measure": "rate"}, 253),
+    ],
+)
+def test_the_rows_of_a_number_are_those_that_its_measure_counts(http, cell, count):
+    response = Plan(http, "sales").send("rows", cell={"cube": "sales", **cell}, limit=1)
+    assert response.json().get("count") == count, response.text
+
+
+def test_a_number_that_comes_from_another_cell_has_no_rows_to_edit(http):
+    cell = {"cube": "sales", "measure": "in_graz", "coordinates": {"city": "Linz"}}
+    response = Plan(http, "sales").send("rows", cell=cell, limit=1)
+    assert "comes from the rows of another cell" in response.json()["detail"]

@@ -1,5 +1,7 @@
 """An analyst plans, compares and approves scenarios in a real Chromium."""
 
+import re
+
 import pytest
 from playwright.sync_api import expect
 
@@ -172,3 +174,61 @@ def test_each_kind_of_conflict_is_shown_and_settled(page, http, side):
     review.get_by_role("button", name="Approve").click()
     expect(page.get_by_test_id("told")).to_contain_text("Approved")
     assert {cube: read_rows(http, cube) for cube in planned} == (planned if side.startswith("Keep") else master)
+
+
+def lose_next_response(page, address):
+    """Let the node carry out a request whose response never reaches the page."""
+
+    def lose(route):
+        route.fetch()
+        route.abort()
+
+    page.route(address, lose, times=1)
+
+
+def test_a_percentage_changes_only_the_rows_that_a_filtered_measure_counts(page, http):
+    plan = Plan(http, "sales")
+    editor = edit_cell(open_pivot(page, http, branch="plan", rows=["city"], values=["bread"]), "31.00")
+    scale(editor, "10", "3.10 → 3.41")
+    assert len(plan.list_changes()) == 1
+
+
+@pytest.mark.parametrize("action", ["Save", "Apply", "Approve 1 change"])
+def test_a_write_whose_response_was_lost_is_not_reported_as_undone(page, http, action):
+    plan = Plan(http, "sales")
+    plan.edit((None, ["9", "Wels", "tea", None, "1", "1"])).raise_for_status()
+    pivot = open_pivot(page, http, branch="plan", **BY_CITY)
+    if action == "Save":
+        edit_cell(pivot, "90.98").get_by_label("price, row 1").fill("4")
+    elif action == "Apply":
+        press(edit_cell(pivot, "90.98"), "Change by a percentage…")
+        page.get_by_label("Change in %").fill("10")
+    else:
+        open_review(page)
+    dialog = page.get_by_role("dialog").last
+    lose_next_response(page, re.compile("/(changes|fast-forward)$"))
+    press(dialog, action)
+    expect(dialog.get_by_role("alert")).to_contain_text("may have been")
+    press(dialog, action)
+    expect(dialog.get_by_role("alert")).to_contain_text("Your earlier attempt has probably succeeded")
+
+
+def test_a_connection_that_breaks_while_a_conflict_is_settled_leaves_the_planned_row(page, http):
+    plan = Plan(http, "sales")
+    bread = plan.read()["rows"][0]
+    plan.edit((bread, [*bread[:5], "7"])).raise_for_status()
+    http.post("/database/tables/sales/rows", json=[SALES[0] | {"units": 11}]).raise_for_status()
+    open_pivot(page, http, branch="plan", **BY_CITY)
+    review = open_review(page)
+    lose_next_response(page, "**/changes")
+    press(review, "Keep the scenario\u2019s")
+    expect(review.get_by_role("alert")).to_be_visible()
+    assert plan.read()["rows"][0] == [*bread[:5], "7.00"]
+
+
+@pytest.mark.parametrize(("columns", "is_fixed"), [([], False), (["city"], True)])
+def test_a_data_link_says_if_it_keeps_the_present_top_rows(page, http, columns, is_fixed):
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    pivot = open_pivot(page, http, rows=["item"], columns=columns, values=["revenue"], top=2)
+    pivot.copy_data_link()
+    assert ("will not rank them again" in page.get_by_test_id("told").inner_text()) == is_fixed

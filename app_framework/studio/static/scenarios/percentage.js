@@ -54,7 +54,7 @@ export const openPercentage = (scenario, selection, { columns, rows }, onCommit)
   openForm(rows === 1 ? "Change the row" : `Change all ${count(rows, "row")}`, content, "Apply", async () => {
     const { percentage, token, preview } = await (pending ?? showPreview());
     try {
-      await scenario.select("changes", selection, { token, percentage, preview });
+      await scenario.change(selection, token, { percentage, preview });
     } catch (error) {
       // After a lost response, the old token keeps a second click from applying the percentage twice.
       if (/** @type {any} */ (error).code === "CONFLICT") showPreview();

@@ -76,8 +76,8 @@ export class Planner {
     const { branch, ...request } = await requestRows(source, part);
     const selected = Object.fromEntries(Object.entries(request).filter(([field]) => !NOT_OF_CELL.includes(field)));
     const { [BRANCH]: _, ...members } = source.members;
-    const title = nameOfMembers(source.cube.fields, members) || "Total";
-    const selection = { title, table, cell: { query: { ...selected, cube: part }, cube: { fields: source.cube.fields } } };
+    const title = `${source.measure.caption}: ${nameOfMembers(source.cube.fields, members) || "Total"}`;
+    const selection = { title, table, cell: { query: { ...selected, cube: part, measure: source.measure.name }, cube: { fields: source.cube.fields } } };
     const own = branch && branch !== MASTER ? branch : this.#current;
     if (own) return this.#edit(own, selection);
     const open = (name) => {

@@ -27,6 +27,9 @@ const pathOf = (cube) => `/cubes/${encodeURIComponent(cube.name)}`;
 export const readCatalog = (cube) => send("GET", `/studio${pathOf(cube)}/scenarios`);
 
 export class Scenario {
+  /** @type {Set<string>} the tokens of writes that may have been carried out, although no response said so */
+  #unconfirmed = new Set();
+
   /** @param {any} cube @param {string} name */
   constructor(cube, name) {
     this.cube = cube;
@@ -45,7 +48,7 @@ export class Scenario {
 
   /** @param {string} token that of the review */
   approve(token) {
-    return post(`/database/branches/${this.step}/fast-forward`, JSON.stringify({ token }));
+    return this.#write(token, "approved", () => post(`/database/branches/${this.step}/fast-forward`, JSON.stringify({ token })));
   }
 
   /** @param {Record<string, string>} page the table and the offset; by default the first rows of all tables */
@@ -70,6 +73,35 @@ export class Scenario {
    * @param {Table} table @param {string} token @param {Edit[]} rows
    */
   async edit(table, token, rows) {
-    return (await this.select("changes", { table }, { token, rows })).token;
+    return (await this.change({ table }, token, { rows })).token;
+  }
+
+  /**
+   * Changes selected rows.
+   * @param {{table: Table, cell?: {query: object, cube: object}}} selection @param {string} token @param {object} fields
+   */
+  change(selection, token, fields) {
+    return this.#write(token, "saved", () => this.select("changes", selection, { token, ...fields }));
+  }
+
+  /**
+   * Sends a write. If its response is lost, the node refuses a repetition for its old token, and says that nothing was written.
+   * That is not true of the first attempt, and whoever believes it makes the change twice.
+   * @param {string} token @param {string} done @param {() => Promise<any>} sendWrite
+   */
+  async #write(token, done, sendWrite) {
+    try {
+      return await sendWrite();
+    } catch (caught) {
+      const error = /** @type {any} */ (caught);
+      if (error.code === "CONFLICT" && this.#unconfirmed.has(token)) {
+        const message = `Your earlier attempt has probably succeeded, so this one was not ${done}. Check what is shown now before you repeat it.`;
+        throw Object.assign(new Error(message), { code: error.code, isRepeated: true });
+      }
+      const isRefused = error.status >= 400 && error.status < 500;
+      if (isRefused) throw error;
+      this.#unconfirmed.add(token);
+      throw new Error(`${error.message} The change may have been ${done} all the same. Try again to find out.`);
+    }
   }
 }

@@ -103,9 +103,8 @@ export class Review {
   /** @param {ChangedTable} table @param {import("./requests.js").Edit[]} steps one commit each */
   #edit(table, steps) {
     this.screen.run(async () => {
-      let { token } = this.#shown;
       try {
-        for (const step of steps) token = await this.scenario.edit(table, token, [step]);
+        await this.scenario.change({ table }, this.#shown.token, { steps });
       } finally {
         this.options.onCommit();
         await this.#load();
@@ -122,6 +121,7 @@ export class Review {
       } catch (error) {
         if (/** @type {any} */ (error).code !== "CONFLICT") throw error;
         await this.#load();
+        if (/** @type {any} */ (error).isRepeated && this.#shown.token !== token) throw error;
         if (this.#shown.token !== token) throw new Error("Nothing was approved, because the scenario has changed during your review. These are its changes now.");
         throw this.#shown.tables.some(({ counts }) => counts.conflict) ? new Error("Nothing was approved.") : error;
       }

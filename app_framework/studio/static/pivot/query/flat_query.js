@@ -5,6 +5,7 @@ import { withAll, withHaving } from "./queries.js";
 import { sharedBy } from "./scope.js";
 
 const GROUPS_MAX = 30; // of which a link names the rows
+const NAMED_ROWS = "rows here 0"; // the measure by which it does so
 
 // Returns one query with all cells of a layout, for files and addresses. It has no numbers of an earlier period.
 export const wholeQuery = (layout, cube) => {
@@ -74,6 +75,9 @@ export const rowsQuery = (shownLayout, cube, shown) => {
     define[`rows here ${at + 1}`] = { filter: "rows here", where: { ...Object.fromEntries(parent.path.map((member, level) => [rows[level], member])), [rows.at(-1)]: members } };
     return `"rows here ${at + 1}"`;
   });
-  define["rows here 0"] = { formula: kept.join(" + ") };
-  return { ...query, define, having: { ...query.having, "rows here 0": { above: 0 } } };
+  define[NAMED_ROWS] = { formula: kept.join(" + ") };
+  return { ...query, define, having: { ...query.having, [NAMED_ROWS]: { above: 0 } } };
 };
+
+// Whether a query of `rowsQuery` names the rows of a top list, instead of ranking them.
+export const namesRows = (query) => Object.hasOwn(query.having ?? {}, NAMED_ROWS);
