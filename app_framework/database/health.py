@@ -11,7 +11,6 @@ from app_framework._internal.files.damage import find_loss
 from app_framework.boot import Health, HealthIndicator, Metrics
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import TableFeed
-from app_framework.database.model.schema import placement_of
 from app_framework.database.properties import TableProperties
 from app_framework.database.retention import BaseRetention
 from app_framework.database.usage import DatabaseUsage
@@ -42,7 +41,7 @@ class DatabaseHealth(HealthIndicator):
             "version": self._database.version,
             "queries": f"{running} of {capacity}",
         }
-        parts = {name: str(placed) for name, table in self._database.tables.items() if (placed := placement_of(table))}
+        parts = {name: str(placed) for name, table in self._database.tables.items() if (placed := table.placement)}
         if parts:
             details["parts"] = parts
         if self._lakes:

@@ -22,7 +22,7 @@ from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.database import Database
 from app_framework.database.model.changes import Condition, Delete
-from app_framework.database.model.schema import TableSchema, is_logged
+from app_framework.database.model.schema import TableSchema
 from app_framework.database.retention import INTERVAL_S, RETRY_S, BaseRetention, write_boundary
 from app_framework.database.versions.branches import MASTER
 from app_framework.database.versions.receipt import RETAINED_FROM
@@ -83,7 +83,7 @@ class ValueRetention(BaseRetention):
         self._column = column
         self._count = count
         self._database = database
-        self._is_logged = is_logged(database.tables[table])
+        self._is_logged = database.tables[table].is_logged
         self._database.note_value_retention(table, column)
 
     @override

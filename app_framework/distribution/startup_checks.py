@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.installation import MESSAGING, install_command
 from app_framework.database.errors import ModelError, ModelProblem
-from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.definition import (
     inherit_rules,
     list_closed_parts,
@@ -75,7 +74,7 @@ def check_placed(
     bases_of_plain_cubes = {cube.model.joins.base.name for cube in cubes.values() if isinstance(cube, Cube)}
     known = {name for name, table in tables.items() if table.parts} - bases_of_plain_cubes
     if has_copies or not cubes:
-        known |= {name for name, table in tables.items() if whole_copy_of(table)}
+        known |= {name for name, table in tables.items() if table.whole_copy}
     if unknown := sorted({*placed} - known):
         reason = "this needs the `Database` and the `Manager` that the framework creates from the configuration"
         raise ModelError([refuse_table(name, reason) for name in unknown])

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework.database.engine.stand_ins import list_read_tables
-from app_framework.database.model.schema import whole_copy_of
 from app_framework.errors import UserError
 
 if TYPE_CHECKING:
@@ -32,7 +31,7 @@ class AbsentTableError(UserError):
 
 def refuse_absent_tables(cursor: Cursor, sql: str, tables: Iterable[TableSchema]) -> None:
     """Raise `AbsentTableError` if a query names a table of which this node has no copy."""
-    absent = {table.name: copy.nodes for table in tables if (copy := whole_copy_of(table)) and not copy.is_stored}
+    absent = {table.name: copy.nodes for table in tables if (copy := table.whole_copy) and not copy.is_stored}
     if absent:
         named = {*list_read_tables(cursor.parse(sql))}
         for name, nodes in absent.items():

@@ -19,7 +19,6 @@ from app_framework.database.database import Database
 from app_framework.database.feeding.refresh_queue import RefreshQueue
 from app_framework.database.feeding.source_status import SourceStatus
 from app_framework.database.model.changes import Commit
-from app_framework.database.model.schema import is_elsewhere, placement_of
 from app_framework.database.versions.receipt import Receipt
 from app_framework.errors import ServiceUnavailableError, UserError
 
@@ -113,7 +112,7 @@ class TableFeed(ABC):
         statuses = self._database.sources
         state.refusal = statuses.get(self.table).refusal
         statuses.put(self.table, state)
-        if is_elsewhere(self._database.tables[self.table]):
+        if self._database.tables[self.table].is_elsewhere:
             self._complete()  # this node stores none of the rows
             state.is_caught_up = True
             return
@@ -250,7 +249,7 @@ class TableFeed(ABC):
     @property
     def _must_catch_up(self) -> bool:
         """Whether cubes over placed tables wait until this table has the changes from before the start."""
-        return not self.state.is_caught_up and any(placement_of(table) for table in self._database.tables.values())
+        return not self.state.is_caught_up and any(table.placement for table in self._database.tables.values())
 
     def _refuse_reads(self) -> None:
         self.state.refusal = f"{self.followed} are being copied"

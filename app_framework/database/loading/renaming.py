@@ -14,7 +14,7 @@ from app_framework.database.errors import ModelProblem
 from app_framework.database.loading.loaded_content import LoadedContents
 from app_framework.database.loading.start_plan import StartPlan
 from app_framework.database.loading.written_values import WrittenValues
-from app_framework.database.model.schema import Table, is_logged
+from app_framework.database.model.schema import Table
 from app_framework.database.versions.former_names import FormerNames, read_former_names, write_former_names
 from app_framework.database.versions.history import has_hidden_columns, tables_of
 from app_framework.database.versions.receipt import Receipts
@@ -150,7 +150,7 @@ def check_renames(tables: Sequence[Table]) -> Iterator[ModelProblem]:
             path = (*table.path, "columns", new)
             if new not in table.columns and not table.has_source:
                 yield ModelProblem(path, "UNKNOWN_COLUMN", f"column {new!r} of table {table.name!r} needs a type.")
-        if is_logged(table) and (table.renamed_from or columns):
+        if table.is_logged and (table.renamed_from or columns):
             text = (
                 f"table {table.name!r} has a replicated log (`copies: all`), whose entries have the old names, so it"
                 f" cannot use `{SETTING}`. Keep the old names in `database.tables`, and use the new ones for cubes,"

@@ -23,7 +23,7 @@ from app_framework.database.loading.source_rows import (
 from app_framework.database.loading.source_selection import SourceSelection
 from app_framework.database.loading.stored_parts import hash_files
 from app_framework.database.loading.stored_tables import StoredTables
-from app_framework.database.model.schema import Table, placement_of
+from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source, fingerprint
 from app_framework.database.versions.load_record import LoadRecord
 from app_framework.files.errors import FileRefusedError
@@ -103,7 +103,7 @@ class SourceLoader:
                 is_loaded = self._fill_parsed(table, source, types, local, record, bar)
             if not is_loaded:
                 return
-            if placement_of(table) is not None:
+            if table.placement is not None:
                 self._stored.parts.record(table, hash_files(local, source.settings.over(table.settings)))
             self._stored.ledger.set_load(table.name, record, is_first=self._stored.is_new)
 

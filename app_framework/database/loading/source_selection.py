@@ -20,7 +20,7 @@ from app_framework.database.loading.stored_parts import check_hashed_columns
 from app_framework.database.loading.stored_tables import StoredTables
 from app_framework.database.loading.written_values import FREEZE
 from app_framework.database.model.parts import PART
-from app_framework.database.model.schema import Table, whole_copy_of
+from app_framework.database.model.schema import Table
 from app_framework.database.model.source import Source
 from app_framework.errors import near_matches
 from app_framework.files.formats import LAKES
@@ -66,7 +66,7 @@ class SourceSelection:
         if select is None:
             return None
         select = rename_source_columns(table, select, cursor)
-        if (copy := whole_copy_of(table)) is not None and not copy.is_stored:
+        if (copy := table.whole_copy) is not None and not copy.is_stored:
             return f"FROM ({select}) LIMIT 0"
         if table.parts is None:
             return select

@@ -17,7 +17,6 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.result_warnings import DIFFERS, LOST, ResultWarning
 from app_framework.cluster.store.records import change_record, follow_records
 from app_framework.database.errors import NoSuchBranchError
-from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of, whole_copy_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.comparison.digests import TableDigests, find_own_version
 from app_framework.distribution.comparison.origins import BranchOrigins
@@ -86,11 +85,11 @@ class CopyComparison:
         self.tables = tables
         schemas = [database.tables[name] for name in sorted(tables)]
         self.listed = {name for schema in schemas if schema.parts for name in schema.parts.layout.nodes}
-        self.listed |= {name for schema in schemas if (copy := whole_copy_of(schema)) for name in copy.nodes}
-        self._stored = [schema.name for schema in schemas if not is_elsewhere(schema)]
-        self._unlogged = [name for name in self._stored if not is_logged(database.tables[name])]
+        self.listed |= {name for schema in schemas if (copy := schema.whole_copy) for name in copy.nodes}
+        self._stored = [schema.name for schema in schemas if not schema.is_elsewhere]
+        self._unlogged = [name for name in self._stored if not database.tables[name].is_logged]
         self._before: Mapping[str, BranchRecord] = {}  # the logged branches in the record of the last run, by id
-        self._writable = [schema.name for schema in schemas if not placement_of(schema) and schema.name not in followed]
+        self._writable = [schema.name for schema in schemas if not schema.placement and schema.name not in followed]
         self._unsourced = unsourced
         self._written_before = frozenset(database.written)
         self._digests = TableDigests(database)
@@ -404,7 +403,7 @@ class CopyComparison:
                 is_lost = self._own is None and name in before and before[name].shows_loss(read.version)
                 branches[name] = replace(read, is_lost=is_lost)
         # Nodes that do not follow the log yet add warnings, and send their writes here, where they are refused.
-        logged = {name: {"0": LOGGED} for name in self._stored if is_logged(self.database.tables[name])}
+        logged = {name: {"0": LOGGED} for name in self._stored if self.database.tables[name].is_logged}
         return version, NodeRecord(self.node, {**tables, **logged}, (*self._list_written(), *logged), branches)
 
     async def _keep_published(self) -> None:

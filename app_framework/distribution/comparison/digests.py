@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database.loading.stored_parts import hash_document
 from app_framework.database.model.parts import PART
-from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.changed_rows import ChangedRows
 from app_framework.distribution.checks.digests import write_fast_hash
@@ -80,7 +79,7 @@ class TableDigests:
                     rows = view.sources.get(table.name) or quote(table.name)
                     bases[key] = _add(_sum_rows(cursor, table, rows), changes, -1)
                 found[table.name] = _add(bases[key], changes)
-            written = tuple(sorted(name for name in view.branch.own if not is_logged(self._database.tables[name])))
+            written = tuple(sorted(name for name in view.branch.own if not self._database.tables[name].is_logged))
             return BranchRecord(find_own_version(branch), _write_digests(found), written=written), bases
 
         record, self._bases = self._database.snapshots.read(cursor, read, branch=name)  # it reports no version
@@ -95,7 +94,7 @@ class TableDigests:
         sums = {table: parts for (base, table), parts in self._bases.items() if base == branch.base}
         described = {}
         for table, parts in _write_digests(sums).items():
-            if not is_logged(tables[table]):
+            if not tables[table].is_logged:
                 columns = sorted((column.name, column.type.sql) for column in tables[table].columns.values())
                 described[table] = hash_document([self._engine, columns])[:8], parts.get("0", "")
         return described

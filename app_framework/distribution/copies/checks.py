@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
-from app_framework.database.model.schema import placement_of, whole_copy_of
 from app_framework.distribution.copies.cube_copies import list_common_nodes
 from app_framework.distribution.model.published_model import list_lookup_tables, own_measures
 from app_framework.distribution.placement.tables import refuse_table
@@ -29,9 +28,7 @@ def check_copied_tables(
     merged = {*data_cubes, *(model.name for model in models if model.joins.base.parts)}
     merged |= {cube.name for cube in query_cubes if not cube.cubes}
     for cube, own in _list_tables(models, query_cubes).items():
-        copied = {
-            name: copy for name, table in database.tables.items() if name in own and (copy := whole_copy_of(table))
-        }
+        copied = {name: copy for name, table in database.tables.items() if name in own and (copy := table.whole_copy)}
         if copied and cube in merged:
             reason = f"several nodes compute cube {cube!r} together, and each needs its own rows. Remove this placement"
             yield refuse_table(min(copied), reason)
@@ -44,7 +41,7 @@ def check_local_tables(
     local: Sequence[str], models: Sequence[CubeModel], query_cubes: Collection[QueryCubeDefinition], database: Database
 ) -> Iterator[ModelProblem]:
     """Yield a problem for each name in `distribution.local-tables` that cannot be the table of a single node."""
-    placed = {name for name, table in database.tables.items() if placement_of(table)}
+    placed = {name for name, table in database.tables.items() if table.placement}
     for position, name in enumerate(local):
         path = ("distribution", "local-tables", position)
         cubes = [cube for cube, own in _list_tables(models, query_cubes).items() if name in own and placed & {*own}]

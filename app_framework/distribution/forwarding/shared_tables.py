@@ -11,7 +11,6 @@ from uuid import uuid4
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.database.errors import NoSuchBranchError, UnknownTableError
-from app_framework.database.model.schema import placement_of
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError, WriteUnavailableError
 from app_framework.distribution.forwarding.branch_writer import BranchSteps
@@ -112,7 +111,7 @@ class SharedTables:
 
     def list_frozen(self, tables: Iterable[str]) -> tuple[str, ...]:
         """Return the tables of which a new branch needs one state: those of its cube, and all placed ones."""
-        placed = (name for name, table in self.comparison.database.tables.items() if placement_of(table))
+        placed = (name for name, table in self.comparison.database.tables.items() if table.placement)
         return tuple(sorted({*tables, *placed}))
 
     @asynccontextmanager

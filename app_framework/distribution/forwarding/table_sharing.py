@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 
 from app_framework._internal.installation import STARTER, install_command
 from app_framework.database.errors import ModelError
-from app_framework.database.model.schema import is_logged, placement_of
 from app_framework.distribution.comparison.copy_comparison import CopyComparison
 from app_framework.distribution.forwarding.shared_tables import SharedTables
 from app_framework.distribution.placement.tables import refuse_table
@@ -47,7 +46,7 @@ class TableSharing:
             ModelError: a table cannot have its log.
         """
         database = self.database
-        shared = {name for name, table in database.tables.items() if placement_of(table) or name not in self.use.exempt}
+        shared = {name for name, table in database.tables.items() if table.placement or name not in self.use.exempt}
         self._refuse_unreplicated(shared)
         comparison = CopyComparison(
             self.node,
@@ -66,13 +65,13 @@ class TableSharing:
         """Refuse writes to the tables that should be the same on all nodes, and that no node could catch up on."""
         reasons = {}
         for name in shared:
-            if not placement_of(self.database.tables[name]) and name not in self.tables.followed:
+            if not self.database.tables[name].placement and name not in self.tables.followed:
                 hint = advise_on_table(name, self.use, self.tables.fed, self.database.file_sources)
                 reasons[name] = f"{_UNREPLICATED}. {hint}"
         self.database.refuse_unreplicated_writes(reasons, self.tables.fed)
 
     def _create_log(self, comparison: CopyComparison) -> DatabaseAccess | None:
-        logged = [name for name, table in self.database.tables.items() if is_logged(table)]
+        logged = [name for name, table in self.database.tables.items() if table.is_logged]
         if not logged:
             return None
         if self.host.log_store is None:
@@ -97,8 +96,8 @@ class TableSharing:
     def _can_rebuild(self, name: str) -> bool:
         """Return whether a node that creates a frozen branch late can give a table the rows that it had then."""
         table = self.database.tables[name]
-        if is_logged(table):
+        if table.is_logged:
             return True
         is_from_files = name in self.database.file_sources and name not in self.tables.followed
-        is_local = name in self.use.exempt and not placement_of(table)
+        is_local = name in self.use.exempt and not table.placement
         return not table.parts and (is_from_files or is_local)

@@ -11,7 +11,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from app_framework.database.loading.written_values import write_option
-from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.comparison.digests import find_own_version
 from app_framework.distribution.log.records import (
     Draft,
@@ -72,7 +71,7 @@ class Admission:
         self._log = log
         self._peers = peers
         self._returned = {
-            name for name, table in copy.tables.items() if (placed := whole_copy_of(table)) and placed.is_newly_logged
+            name for name, table in copy.tables.items() if (placed := table.whole_copy) and placed.is_newly_logged
         }
         self.unverified = set(self._returned)
         self._given_up = {name.casefold() for name in copy.database.discarded}

@@ -15,7 +15,6 @@ from app_framework.database.feeding.log_store import ALL_TABLES
 from app_framework.database.feeding.table_feed import TableFeed
 from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError
 from app_framework.database.loading.stored_parts import hash_document
-from app_framework.database.model.schema import whole_copy_of
 from app_framework.distribution.errors import WriteUnavailableError
 from app_framework.distribution.log.appender import WAITING_MAX, Appender
 from app_framework.distribution.log.checks import check_local_copy
@@ -126,7 +125,7 @@ class ClusterLog:
         subjects = SubjectNames(f"{cluster}/{SERVICE}")
         messenger = self._messenger
         context = QueryCubeContext(SERVICE, self.node, subjects, messenger, consensus, self._limits, AGGREGATIONS)
-        placed = whole_copy_of(next(iter(self.tables.values())))
+        placed = next(iter(self.tables.values())).whole_copy
         assert placed is not None
         peers = Peers(context, placed.nodes, self._read_statuses, self._read_workload, self._alert)
         follower = LogFollower(self.copy, RowLog(self._store), peers, self._update_readiness)

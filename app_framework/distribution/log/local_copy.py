@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, TypeVar
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.feeding.table_feed import POSITION
-from app_framework.database.model.schema import is_elsewhere, is_logged
 from app_framework.database.versions.branches import Overlay
 from app_framework.database.versions.history import has_hidden_columns, rows_since
 from app_framework.database.versions.receipt import DISCARDED_COPY, LOG_POSITION, WRITTEN_LOG, Receipt, Receipts
@@ -70,8 +69,8 @@ class LocalCopy:
 
     def __init__(self, database: Database) -> None:
         self.database = database
-        self.declared = {name.casefold(): table for name, table in database.tables.items() if is_logged(table)}
-        self.tables = {name: table for name, table in self.declared.items() if not is_elsewhere(table)}
+        self.declared = {name.casefold(): table for name, table in database.tables.items() if table.is_logged}
+        self.tables = {name: table for name, table in self.declared.items() if not table.is_elsewhere}
         self.columns = {name: list_columns(table) for name, table in self.declared.items()}
         self.readings = JobQueue(self.database.submit_job)
         self._commits = JobQueue(self.database.submit_commit_job)

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.cluster.node_store import NodeConsensusStore
 from app_framework.cluster.store.records import RETRY_S, change_record, follow_records
-from app_framework.database.model.schema import placement_of
 from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
@@ -71,7 +70,7 @@ class UnplacedTables:
         """Begin to compare the tables of this node with those of the others."""
         others = {*self._use.exempt, *self._followed}
         self._tables = sorted(
-            name for name, table in self._database.tables.items() if not placement_of(table) and name not in others
+            name for name, table in self._database.tables.items() if not table.placement and name not in others
         )
         self._unsourced = {*self._tables}.intersection(behind_cubes).difference(self._database.file_sources, self._fed)
         self._written |= self._unsourced & self._database.written  # in earlier runs, perhaps on a single node

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from app_framework.client.cube_writes import BranchChange
 from app_framework.database.errors import NoSuchBranchError
 from app_framework.database.feeding.refresh import refresh_tables
-from app_framework.database.model.schema import is_elsewhere
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
 from app_framework.distribution.protocol.json_documents import read_json, write_json
 from app_framework.distribution.protocol.table_write import Caller
@@ -68,7 +67,7 @@ class BranchService:
         if change.action == "create":
             self.database.writer.check_new_branch(change.name, branches)
         database = self.database
-        frozen = [name for name, table in database.tables.items() if name in request.frozen and not is_elsewhere(table)]
+        frozen = [name for name, table in database.tables.items() if name in request.frozen and not table.is_elsewhere]
         if request.is_trial:
             await refresh_tables(database, frozen, timeout_s / 2)
         newest = database.version

@@ -20,7 +20,6 @@ from app_framework.database.errors import InvalidRowsError, UnknownTableError
 from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError, is_row_format, read_rows
 from app_framework.database.incoming.unpacked_size import UnpackedLimit
 from app_framework.database.model.changes import Change, Delete, Insert
-from app_framework.database.model.schema import is_logged
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.protocol.data_cube_requests import REPLIES
@@ -70,7 +69,7 @@ class TableService:
         if write.branch in self.concealed_branches or write.branch not in (MASTER, *self.database.branches):
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
         is_tried = write.branch == MASTER and write.step == "try"  # so that no other node commits it
-        if is_tried or (write.step in ("try", "commit") and is_logged(self.database.tables[write.table])):
+        if is_tried or (write.step in ("try", "commit") and self.database.tables[write.table].is_logged):
             self.database.writer.check_writable([write.table], write.branch)
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)

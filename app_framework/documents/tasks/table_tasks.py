@@ -19,7 +19,6 @@ from app_framework._internal.tabular.quoting import quote
 from app_framework.cluster.store.interface import Entry
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import FIRST_COPY_S, TableFeed
-from app_framework.database.model.schema import is_logged
 from app_framework.database.properties import DOCUMENT_ID
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.tasks.definition import TableTarget
@@ -229,7 +228,7 @@ class TableTasks(TaskSource):
         is_ours = present is not None and present.feed.table == target.table
         if not is_ours and (followed := self._tables().get(target.table)):
             return f"{name} follows {followed} already"
-        if is_logged(schema):
+        if schema.is_logged:
             return f"{name} has `copies: all`, so only its log changes it; declare its source instead"
         if target.table in self._database.published:
             return (

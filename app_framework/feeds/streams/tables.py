@@ -12,7 +12,6 @@ from app_framework.database.autoconfigure import TableFeeds
 from app_framework.database.database import Database
 from app_framework.database.errors import ModelError, ModelProblem
 from app_framework.database.feeding.table_feed import FIRST_COPY_S
-from app_framework.database.model.schema import is_elsewhere
 from app_framework.database.properties import TableProperties
 from app_framework.database.streams.key_records import RejectedMessage
 from app_framework.errors import UserError, near_matches
@@ -130,4 +129,4 @@ class StreamTables(TableFeeds):
     def _list_stored(self, stream: str) -> list[StreamTableFeed]:
         """Return the tables of a stream of which this node has a copy."""
         feeds = (feed for feed in self.feeds if feed.source.stream == stream)
-        return [feed for feed in feeds if not is_elsewhere(self._database.tables[feed.table])]
+        return [feed for feed in feeds if not self._database.tables[feed.table].is_elsewhere]

@@ -11,7 +11,6 @@ from app_framework._internal.tabular.values import ValueRefusedError, value_read
 from app_framework.database import TableSchema
 from app_framework.database.errors import InvalidRowsError, WriteRefusedError
 from app_framework.database.model.changes import Change, Delete, Insert
-from app_framework.database.model.schema import is_logged
 from app_framework.olap import delete_where
 from app_framework.studio.scenarios.rows import TextRow, count_equal, match_rows, pick_values
 
@@ -112,7 +111,7 @@ def _plan_deletes(table: TableSchema, columns: Sequence[str], rows: Sequence[Tex
     """Return the deletes of exactly the rows that have some values."""
     if not rows:
         return []
-    if not is_logged(table):
+    if not table.is_logged:
         return [Delete(table.name, match_rows(table, columns, rows))]
     # Nodes exchange only filters. Rows share one if they differ in nothing but the column with the most values.
     listed = max(range(len(columns)), key=lambda at: len({row[at] for row in rows}))

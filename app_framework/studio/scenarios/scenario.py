@@ -13,7 +13,6 @@ from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Branch, Commit, Database
 from app_framework.database.errors import NoSuchBranchError, ReadOnlyTableError, WriteRefusedError
 from app_framework.database.model.changes import Delete
-from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of
 from app_framework.database.versions.branches import MASTER, Overlay
 from app_framework.database.versions.version import Ledger
 from app_framework.errors import UserError
@@ -140,10 +139,10 @@ class Scenario:
             return "It has also changed tables that no cube shows to you, so this review is incomplete."
         if not self._branch.follows and self._branch.base != database.version:
             return "It does not follow master, and master has changed since it was created."
-        if any(is_logged(table) and is_elsewhere(table) for table in database.tables.values()):
+        if any(table.is_logged and table.is_elsewhere for table in database.tables.values()):
             return "This node lacks a replicated table, so this review may be incomplete. Use a node that has all."
-        unlogged = [name for name in written if not is_logged(database.tables[name])]
-        if placed := [name for name in unlogged if placement_of(database.tables[name])]:
+        unlogged = [name for name in written if not database.tables[name].is_logged]
+        if placed := [name for name in unlogged if database.tables[name].placement]:
             return f"It has changed table {placed[0]!r}, which has no log, so no commit can apply it on all nodes."
         try:
             self._access.check_change(DataChange("fast-forward", self._name, written))

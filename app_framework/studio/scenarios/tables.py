@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from app_framework.database import Database, TableSchema
-from app_framework.database.model.schema import is_elsewhere, is_logged, placement_of
 from app_framework.olap import Manager
 from app_framework.olap.cube import Cube
 from app_framework.olap.model.reached_tables import list_looked_up, tables_behind
@@ -72,9 +71,9 @@ def _find_parts(manager: Manager, cube: str) -> Iterator[Cube]:
 def _find_obstacle(table: TableSchema, access: AccessCheck, *, has_other_nodes: bool) -> str:
     if not access.may("POST", f"/database/tables/{table.name}/rows"):
         return f"You have no right to change table {table.name!r}."
-    if not is_logged(table) and (has_other_nodes or placement_of(table)):
+    if not table.is_logged and (has_other_nodes or table.placement):
         return f"Table {table.name!r} has no log, so no approval could change it on all nodes."
-    if is_elsewhere(table):
+    if table.is_elsewhere:
         return f"This node has no copy of table {table.name!r}. Open the Studio on a node that has one."
     for column in table.columns.values():
         if column.type.family == "other":

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from app_framework.boot import ApplicationContext
 from app_framework.database.model.parts import PART
-from app_framework.database.model.schema import TableSchema, whole_copy_of
+from app_framework.database.model.schema import TableSchema
 from app_framework.olap.model.definition import AggregatesDefinition
 from app_framework.testing.clusters.status import find_component
 from app_framework.testing.nodes.distribution_oracle import (
@@ -113,6 +113,6 @@ def unite_node_rows(nodes: Sequence[NodeRows], name: str) -> CubeRows:
 def _list_stored_parts(table: TableSchema) -> tuple[int, ...] | None:
     if table.parts:
         return table.parts.own
-    if (copy := whole_copy_of(table)) is None:
+    if (copy := table.whole_copy) is None:
         return None
     return (_WHOLE,) if copy.is_stored else ()

@@ -1,5 +1,7 @@
 """A commit or a change of a branch that is refused leaves the rows and the branches as they were."""
 
+from dataclasses import replace
+
 import pyarrow as pa
 import pytest
 
@@ -16,14 +18,13 @@ from app_framework.database.errors import (
     VersionGoneError,
 )
 from app_framework.database.model.model_constraint import FunctionalDependency, ModelConstraint
-from app_framework.database.model.schema import with_whole_copy
 from tests.distribution.log.small_log import PLACEMENT
 
 pytestmark = pytest.mark.promise
 TABLES = [
     Table("cities", columns={"id": "bigint", "name": "text", "country": "text"}, key=["id"]),
     Table("orders", columns={"city": "text"}),
-    with_whole_copy(Table("plans", columns={"id": "bigint"}), PLACEMENT),
+    replace(Table("plans", columns={"id": "bigint"}), whole_copy=PLACEMENT),
 ]
 PARIS = {"id": 1, "name": "Paris", "country": "FR"}
 ROME = {"id": 2, "name": "Rome", "country": "IT"}

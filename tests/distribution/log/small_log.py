@@ -3,12 +3,12 @@
 import asyncio
 import json
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 
 from app_framework.database import Database, Table
 from app_framework.database.feeding.log_store import ALL_TABLES, LogStore
 from app_framework.database.model.parts import WholeCopy
-from app_framework.database.model.schema import with_whole_copy
 from app_framework.distribution.log.appender import Appender
 from app_framework.distribution.log.compactor import LogCompactor
 from app_framework.distribution.log.follower import LogFollower
@@ -22,7 +22,7 @@ from app_framework.distribution.serving.write_guard import WriteGuard
 from app_framework.security.cube_rules import CubeRules
 
 PLACEMENT = WholeCopy(("a",), is_stored=True, source="", is_followed=False, digest="", is_logged=True)
-PLANS = with_whole_copy(Table("plans", columns={"id": "bigint"}), PLACEMENT)
+PLANS = replace(Table("plans", columns={"id": "bigint"}), whole_copy=PLACEMENT)
 
 
 class MemoryStore(LogStore):

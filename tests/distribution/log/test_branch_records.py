@@ -8,7 +8,6 @@ import pytest
 
 from app_framework.database import BranchConflictError, Database, Insert, Table
 from app_framework.database.errors import ReadOnlyTableError
-from app_framework.database.model.schema import with_whole_copy
 from app_framework.distribution.log.records import create_id
 from app_framework.distribution.log.requests import LogRequest
 from app_framework.distribution.protocol.table_write import TableWrite
@@ -115,7 +114,7 @@ def test_a_node_that_loads_a_branch_between_the_steps_of_a_settlement_has_its_to
 
 
 def test_only_a_write_that_is_sent_to_all_nodes_changes_the_branch_of_a_whole_copy():
-    rates = with_whole_copy(Table("rates", columns={"id": "bigint"}), replace(PLACEMENT, is_logged=False))
+    rates = replace(Table("rates", columns={"id": "bigint"}), whole_copy=replace(PLACEMENT, is_logged=False))
     changes = [Insert("rates", [{"id": 1}])]
     with Database.open(tables=[rates], inline=True) as database:
         database.create_branch("offer").result()

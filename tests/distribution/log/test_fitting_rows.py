@@ -9,7 +9,6 @@ import pytest
 
 from app_framework.database import Database, Insert, Table
 from app_framework.database.commits.request import CommitRequest
-from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
 from app_framework.distribution.errors import WriteRefusedError
 from app_framework.distribution.limits import DistributionLimits
@@ -29,7 +28,7 @@ from app_framework.testing.virtual_time import run_virtually
 from tests.distribution.log.small_log import PLACEMENT, PLANS, MemoryStore, SmallNode, run_small_node
 
 pytestmark = pytest.mark.promise
-TAGGED = with_whole_copy(Table("plans", columns={"id": "bigint", "tag": "text"}), PLACEMENT)
+TAGGED = replace(Table("plans", columns={"id": "bigint", "tag": "text"}), whole_copy=PLACEMENT)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +44,7 @@ def test_a_table_with_another_key_or_type_does_not_follow_the_log(columns, key, 
         async with run_small_node(store := MemoryStore()) as first:
             await first.insert(1, 1)
         before = dict(store.values)
-        table = with_whole_copy(Table("plans", columns=columns, key=key), PLACEMENT)
+        table = replace(Table("plans", columns=columns, key=key), whole_copy=PLACEMENT)
         with Database.open(tables=[table], inline=True) as database:
             node = SmallNode(database, store)
             await node.follower.follow()

@@ -20,7 +20,6 @@ from app_framework.database.errors import (
     TooManyCommitsError,
 )
 from app_framework.database.incoming.row_formats import RowFormatError, UnreadableBodyError
-from app_framework.database.model.schema import with_whole_copy
 from app_framework.database.versions.receipt import Receipt
 from app_framework.database.versions.reviews import Review
 from app_framework.distribution.errors import UnclearWriteError, WriteRefusedError, WriteUnavailableError
@@ -216,7 +215,7 @@ def test_a_node_approves_no_branch_that_it_has_not_seen_as_the_caller_has():
 
 
 def test_a_node_that_only_knows_the_tables_appends_nothing_and_says_so():
-    elsewhere = with_whole_copy(Table("plans", columns={"id": "bigint"}), replace(PLACEMENT, is_stored=False))
+    elsewhere = replace(Table("plans", columns={"id": "bigint"}), whole_copy=replace(PLACEMENT, is_stored=False))
     for table, state in [(PLANS, "current"), (elsewhere, "unlisted")]:
         with Database.open(tables=[table], inline=True) as database:
             log = open_access(database).log
