@@ -40,10 +40,11 @@ def narrow_cell(model: CubeModel, measure: str, cell: Mapping[str, Any]) -> dict
 
 def _find_common_steps(model: CubeModel, name: str) -> set[str]:
     """Return the measures through which every path from a measure to rows leads. Lookups and constants read none."""
-    paths = []
-    for used in uses_of(model.measures[name]):
-        if any(isinstance(measure, AggregateMeasure) for measure in built_on([used], model.measures)):
-            paths.append(_find_common_steps(model, used))
+    paths = [
+        _find_common_steps(model, used)
+        for used in uses_of(model.measures[name])
+        if any(isinstance(measure, AggregateMeasure) for measure in built_on([used], model.measures))
+    ]
     return {name}.union(set.intersection(*paths) if paths else ())
 
 
