@@ -12,8 +12,8 @@ import pytest
 
 from app_framework import Application
 from app_framework.client import AnswerWarning, AsyncCubes
-from app_framework.documents.tasks import table_feed as document_feed
 from app_framework.sql.copying import table_feed as sql_feed
+from app_framework.storage import field_feed
 from tests.docs.conftest import announce
 
 pytestmark = pytest.mark.slow
@@ -205,9 +205,9 @@ def test_a_placed_cube_counts_an_entry_in_conflict_once_and_hides_numbers_under_
 @pytest.mark.parametrize("kind", SOURCES)
 def test_a_table_of_an_earlier_release_finds_what_it_has_left_out(distribution, kind, monkeypatch):
     with monkeypatch.context() as earlier:
-        earlier.setattr(document_feed, "COUNTED", "other")
-        earlier.setattr(document_feed, "round_to_scale", lambda value, _: value)
-        earlier.setattr(document_feed.Misfits, "list_receipts", lambda *_: [])
+        earlier.setattr(field_feed, "COUNTED", "other")
+        earlier.setattr(field_feed, "round_to_scale", lambda value, _: value)
+        earlier.setattr(field_feed.Misfits, "list_receipts", lambda *_: [])
         node = start_alone(distribution, describe_shop(SOURCES[kind]))
         for number, amount in enumerate([10, 3 * 1.1, "much"]):
             write(node, kind, number, amount)
