@@ -208,3 +208,35 @@ def test_under_workers_cards_read_again_until_they_have_the_change(browser, site
     visitor.wait_until(lambda: visitor.frame.evaluate("loads") >= len(LAYOUTS) * (1 + loads))
     assert sorted({1_000, 2_000, 3_000} & set(visitor.frame.evaluate("pauses"))) == pauses
     assert visitor.take_paths()[: 2 * loads] == RELOAD * loads
+
+
+@pytest.mark.parametrize("reader", ["cards", "follow", "quiet follow"])
+def test_a_page_keeps_reading_while_only_the_process_of_its_socket_is_behind(browser, site, node, reader):
+    def send_only_a_warning(socket):
+        def forward(text):
+            message = json.loads(text)
+            if message["type"] == "view":
+                warning = {"partial": True, "missing": [{"node": "shops", "reason": "behind"}]}
+                socket.send(json.dumps(message | warning | {"process": "another"}))
+            elif message["type"] == "pong":
+                socket.send(text)
+
+        socket.connect_to_server().on_message(forward)
+
+    # The pauses between reads pass at once, unless they grow beyond half a minute.
+    browser.add_init_script("""const wait = setTimeout;
+        setTimeout = (run, ms) => wait(run, [1, 2, 4, 8, 16, 32].includes(ms / 1000) ? 50 : ms);""")
+    browser.route_web_socket("**/stream", send_only_a_warning)
+    visitor = Visitor(browser, site, "bay")
+    if reader == "cards":
+        visitor.page.evaluate("() => cubes.embed(board, {dashboard: 'Sales'}).then(() => {})")
+        visitor.frame = visitor.page.frames[1]
+    else:
+        visitor.page.evaluate(FOLLOW if reader == "quiet follow" else FOLLOW.replace("quiet: true", ""))
+    visitor.wait_until(lambda: sum(request.url.endswith("/query") for request in visitor.requests) >= 10)
+    total = 800_000 + len(reader)
+    add_order(node, "bay", total)
+    if reader == "cards":
+        visitor.expect_order(total)
+    else:
+        visitor.page.wait_for_function(f"seen.at(-1) === {total}")

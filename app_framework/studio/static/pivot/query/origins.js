@@ -1,7 +1,7 @@
 // Remembers which news a load has to include, and where its responses came from. The node or the worker that tells of a
 // change may not be the one that is queried next.
 
-/** @typedef {{process?: string, state?: string, versions: Record<string, number>, branch: string, receivedAt: number}} News */
+/** @typedef {{process?: string, state?: string, isPartial: boolean, versions: Record<string, number>, branch: string, receivedAt: number}} News */
 /** @typedef {{state: string | null, process: string | null, waitMs: number}} Origin */
 /** @typedef {{news: News | null, origins: Origin[]}} Load */
 

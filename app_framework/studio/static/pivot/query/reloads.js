@@ -5,10 +5,12 @@ import { RefusedError } from "./queries.js";
 
 const CATCH_UP_MS = 1_000;
 const CATCH_UP_MAX_MS = 256_000;
+const POLL_MAX_MS = 32_000; // between two loads, while only the process of the WebSocket is behind
 const SLOW_MS = 10_000; // from then on, the numbers that a reload is to replace do not look live
 const TIMEOUT_MIN_MS = 30_000;
 
 const differ = (one, other) => Boolean(one && other) && one !== other;
+const hasCaughtUp = ({ origins }) => origins.every(({ waitMs }) => waitMs === 0);
 
 export class Reloads {
   /** @type {(import("./origins.js").Load & {versions: Record<string, number>}) | null} */
@@ -59,8 +61,9 @@ export class Reloads {
   lacks(news) {
     const last = this.#last;
     if (!last) return true;
-    if (last.news === news && last.origins.every(({ waitMs }) => waitMs === 0)) return false;
     const areComparable = !last.origins.some(({ state, process }) => differ(state, news.state) || differ(process, news.process));
+    // A process that is behind cannot tell of the changes that others have, so a result from another one may be old at any time.
+    if (last.news === news && hasCaughtUp(last)) return news.isPartial && !areComparable;
     return !areComparable || Object.entries(news.versions).some(([node, version]) => !(last.versions[node] >= version));
   }
 
@@ -72,6 +75,7 @@ export class Reloads {
       this.#tries = 0;
       return isLacking ? 0 : null;
     }
-    return Math.max(Math.min(CATCH_UP_MS * 2 ** this.#tries++, CATCH_UP_MAX_MS), ...last.origins.map(({ waitMs }) => waitMs));
+    const maxMs = hasCaughtUp(last) ? POLL_MAX_MS : CATCH_UP_MAX_MS;
+    return Math.max(Math.min(CATCH_UP_MS * 2 ** this.#tries++, maxMs), ...last.origins.map(({ waitMs }) => waitMs));
   }
 }
