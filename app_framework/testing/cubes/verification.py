@@ -44,7 +44,7 @@ class _TestedCube:
     def explain_sync(self, query: CubeQuery) -> dict[str, object]:
         return self._node.wait(self._node.cube.explain(query))
 
-    def list_nodes_sync(self, tree: str, query: CubeQuery) -> object:
+    def _list_nodes_sync(self, tree: str, query: CubeQuery) -> object:
         return self._node.wait(cast("Any", self._node.cube)._started.list_nodes(tree, query))  # noqa: SLF001
 
     def __getattr__(self, name: str) -> Any:

@@ -81,7 +81,7 @@ def read_nodes(cube: Queryable, tree: NaiveTree, versions: Mapping[str, int] | N
     """Return the nodes of a tree in a version, by default the newest one."""
     if not isinstance(cube, Cube):
         query = CubeQuery(["-"], branch=branch, version=versions)
-        found = cast("QueryCube", cube).list_nodes_sync(tree.hierarchy, query)
+        found = cast("QueryCube", cube)._list_nodes_sync(tree.hierarchy, query)  # noqa: SLF001
         return [
             (str(member), None if up is None else str(up), None, str(sign))
             for member, (_, up, sign, _) in found.items()
