@@ -140,6 +140,7 @@ SAME_AS = {
     "WS /cubes/{cube}/stream": "AsyncCube.follow",
     "AsyncCube.ask": "AsyncCube.query_xlsx",
     "Manager.query_in_bulk": "AsyncCube.query",
+    "Manager.open_batch": "AsyncCubes.query_all",
 }
 
 
