@@ -134,11 +134,12 @@ WITHOUT_ROWS = r"""(?x)
     | MCP\ (list_cubes|describe_cube)
     | Manager\.(check|check_drillthrough|listen|readable|tables|untouched|versions)
     | Manager\.(read_.*condition|find_.*|has_same_rows|catch_up|with_timeout|reads_here|run_from_thread)
-    | AsyncCube\.(measures|levels|insert|delete)
+    | AsyncCube\.(measures|levels|insert|delete|check_measures|attach_source)
 """
 SAME_AS = {
     "WS /cubes/{cube}/stream": "AsyncCube.follow",
     "AsyncCube.ask": "AsyncCube.query_xlsx",
+    "AsyncCube.export": "AsyncCube.query_arrow",
     "Manager.query_in_bulk": "AsyncCube.query",
     "Manager.open_batch": "AsyncCubes.query_all",
 }
