@@ -1,7 +1,7 @@
 """The reference pages, written from the code: `make docs` writes them, the suite compares them.
 
 >>> sorted(PAGES)
-['commands.md', 'conditions.md', 'endpoints.md', 'errors.md', 'properties.md']
+['commands.md', 'conditions.md', 'endpoints.md', 'errors.md', 'model.md', 'properties.md']
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ from app_framework.web.api_docs.openapi import Problem
 from app_framework.web.problems import CODES
 from docs.bodies import Schema, Schemas
 from docs.exports import list_exports, list_packages
+from docs.model_keys import list_model_sections
 
 HEADING = "<!-- Written by docs/generate.py from the code; `make docs` writes it again. -->"
 COLUMNS = 100
@@ -78,7 +79,7 @@ def properties_page() -> str:
         "Every property, by section. A key is written in kebab-case; in YAML with dots or nested, as a variable in "
         "capitals with `_` (`APP_SERVER_PORT`), on the command line as `--server.port=0`. `<name>` is yours to choose, "
         "`[n]` is a position in a list. The same as a JSON Schema: `af config schema`. The rules: "
-        "[configuration](configuration.md)."
+        "[configuration](configuration.md). The keys below `schemas` and `catalogs` are in [the cube model](model.md)."
     )
     return _page("Properties", intro, *sections)
 
@@ -198,6 +199,21 @@ def _plain(value: object) -> str:
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(_plain, value))}]"
     return str(value)
+
+
+# -- model --------------------------------------------------------------------------------------------------------
+
+
+def model_page() -> str:
+    """Return every key below `schemas` and `catalogs`."""
+    intro = (
+        "Every key below `schemas` and `catalogs`. [Model a cube](../how-to/model-a-cube.md) introduces them, and "
+        "[measures](measures.md) has examples. Tables and their sources are among the [properties](properties.md)."
+    )
+    sections = (
+        f"## {heading}\n\n{text}\n\n{_table(heads, rows)}" for heading, text, heads, rows in list_model_sections()
+    )
+    return _page("The cube model", intro, *sections)
 
 
 # -- conditions ---------------------------------------------------------------------------------------------------
@@ -477,6 +493,7 @@ PAGES: Mapping[str, Callable[[], str]] = {
     "conditions.md": conditions_page,
     "endpoints.md": endpoints_page,
     "errors.md": errors_page,
+    "model.md": model_page,
     "properties.md": properties_page,
 }
 """Each page's file and what writes it."""

@@ -7,6 +7,7 @@ from functools import cache
 
 import pytest
 
+from app_framework.olap.model import descriptions
 from app_framework.testing import GoldenFiles
 from docs.generate import PAGES
 from tests.docs.page import ROOT
@@ -28,6 +29,12 @@ def test_the_reference_is_what_the_code_says(name: str, request: pytest.FixtureR
 def test_every_property_has_a_description() -> None:
     rows = [line for line in text_of("properties.md").splitlines() if line.startswith("| `")]
     assert [row for row in rows if row.endswith("|  |")] == []
+
+
+def test_the_model_reference_has_every_description() -> None:
+    groups = [each for name, each in vars(descriptions).items() if name.isupper() and isinstance(each, dict)]
+    page = text_of("model.md").replace("\\", "")
+    assert [key for group in groups for key, text in group.items() if text not in page] == []
 
 
 def test_every_json_body_shows_its_fields() -> None:
