@@ -11,7 +11,7 @@ from app_framework._internal.tabular.datatype import VARCHAR
 from app_framework.files.parsing.notation import looks_like, missing_words
 from app_framework.files.reading.column_candidates import ColumnCandidates, UndeclaredColumn
 from app_framework.files.reading.column_notes import WORDS_MAX, ColumnNote, note_on_texts
-from app_framework.files.reading.column_reading import ColumnReading, write_text
+from app_framework.files.reading.column_reading import ColumnReading, write_text_sql
 from app_framework.files.reading.notation_choice import NotationChoice
 from app_framework.files.reading.text_rows import TextRows
 from app_framework.files.settings import FileSettings
@@ -86,7 +86,7 @@ class ColumnAdvice:
         self._searches += 1
         if self._searches > SEARCHES_MAX:
             return []
-        words = self._rows.find_words(write_text(name, self._nulls, has_spaces=True), WORDS_MAX + 1)
+        words = self._rows.find_words(write_text_sql(name, self._nulls, has_spaces=True), WORDS_MAX + 1)
         return [word for word in words if looks_like(word) != "number"]
 
     def _try_settings(self, settings: FileSettings, others: Mapping[ColumnCandidates, ColumnReading]) -> _SideEffects:

@@ -13,7 +13,7 @@ from typing_extensions import override
 from app_framework._internal.tabular.datatype import DataType
 from app_framework.files.parsing.notation import Notation, looks_like, matches
 from app_framework.files.reading.column_notes import guess_kind
-from app_framework.files.reading.column_reading import ColumnReading, write_text
+from app_framework.files.reading.column_reading import ColumnReading, write_text_sql
 from app_framework.files.reading.notation_choice import NotationChoice
 
 
@@ -97,7 +97,7 @@ class ColumnCandidates(ABC):
     @property
     def text(self) -> str:
         """The SQL of its texts."""
-        return write_text(self.name, self.nulls, has_spaces=self.has_spaces)
+        return write_text_sql(self.name, self.nulls, has_spaces=self.has_spaces)
 
     def has(self, sign: str) -> bool:
         """Return whether a text in a possible notation has a sign."""
@@ -123,7 +123,7 @@ class ColumnCandidates(ABC):
         """Return the next searches, for a query in which the column has a name. There are none if it is decided."""
         if self._is_settled or not self.possible:
             return []
-        text = write_text(name, self.nulls, has_spaces=self.has_spaces)
+        text = write_text_sql(name, self.nulls, has_spaces=self.has_spaces)
         if not self.seen:
             return [Search(Sought.ANY, f"any_value({text})")]
         return self._list_deciding_searches(name, text)

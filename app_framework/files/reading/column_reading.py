@@ -63,10 +63,10 @@ class ColumnReading:
     def _text(self) -> str:
         if self.type.family == "text":
             return quote(self.name)
-        return write_text(self.name, self.nulls, has_spaces=self.has_spaces)
+        return write_text_sql(self.name, self.nulls, has_spaces=self.has_spaces)
 
 
-def write_text(column: str, nulls: Collection[str], *, has_spaces: bool) -> str:
+def write_text_sql(column: str, nulls: Collection[str], *, has_spaces: bool) -> str:
     """Return the SQL of a column's text, without surrounding spaces and words for nulls."""
     text = _write_trimmed(column) if has_spaces else quote(column)  # `trim` takes longer than all other checks
     if not nulls:

@@ -21,7 +21,7 @@ from app_framework.files.reading.column_notes import (
     refuse_ambiguous,
     refuse_unreadable,
 )
-from app_framework.files.reading.column_reading import ColumnReading, write_text
+from app_framework.files.reading.column_reading import ColumnReading, write_text_sql
 from app_framework.files.reading.decimal_signs import DecimalSigns
 from app_framework.files.reading.file_notations import ChosenNotations, FileNotations, MixedColumn, MixedNotation
 from app_framework.files.reading.notation_choice import NotationChoice
@@ -112,7 +112,7 @@ class ColumnTypes:
         mixed = []
         for column, kind in kinds.items():
             if kind is not None:
-                text = write_text(column.name, self._nulls, has_spaces=True)
+                text = write_text_sql(column.name, self._nulls, has_spaces=True)
                 mixed.append(MixedColumn(column.name, column.type, text, kind == "number"))
         return self._by_file.choose(mixed) if mixed else {}
 
