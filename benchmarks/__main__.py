@@ -1,4 +1,4 @@
-"""`python -m benchmarks`: measure, print, and write `results.md`. It fails on a wrong result or a regression."""
+"""`python -m benchmarks`: measure, print, and write the records. It fails on a wrong result or a regression."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from benchmarks.baseline import RELEASE
 from benchmarks.comparison import measure
 from benchmarks.facts import ROWS, Ground
 from benchmarks.machine import machine_facts, name_conditions, name_processors
+from benchmarks.page import publish_results
 from benchmarks.records import ATTEMPTS
-from benchmarks.report import Page
+from benchmarks.report import RECORDS, Results
 from benchmarks.sections import ON_REQUEST, SECTIONS, Comparison, Experiment
 from benchmarks.trials import Tell
 from benchmarks.verdict import Judge, Measurement
 
-RESULTS = Path(__file__).with_name("results.md")
 ROUNDS = 9
 ROUNDS_MIN = 3
 QUICK_ROUNDS = 3
@@ -45,9 +45,9 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
     machine = machine_facts()
     started = time.perf_counter()
     tell = partial(_print_progress, started)
-    page = _open_page(options, machine)
+    results = _read_results(options, machine)
     sections = (*SECTIONS, ON_REQUEST)
-    judge = Judge(page, is_elsewhere=page.recorded_on != name_processors(machine), accept=options.accept)
+    judge = Judge(results, is_elsewhere=results.recorded_on != name_processors(machine), accept=options.accept)
     benchmarks = {name: benchmark for section in sections for name, benchmark in section.benchmarks.items()}
 
     def run(name: str, benchmark: Comparison | Experiment) -> None:
@@ -60,7 +60,7 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
             measurement = Measurement(errors=[repr(error)])
         judge.enter(name, measurement)
         tell(f"{name} took {time.perf_counter() - begun:.0f} s")
-        print("", *(measurement.errors or page.render_tables([name])), "", sep="\n", flush=True)
+        print("", *(measurement.errors or results.render_tables([name])), "", sep="\n", flush=True)
 
     with Ground(options.rows, baseline=options.baseline) as ground:
         for number, name in enumerate(options.only, start=1):
@@ -70,39 +70,38 @@ def main(arguments: Sequence[str], *, timeout_s: int | None = None) -> int:
             for name in filter(judge.regressions.get, options.only):
                 tell(f"{name} is slower than its record (measurement {attempt} of {ATTEMPTS})")
                 run(name, benchmarks[name])
-        if options.is_whole or not options.update or not page.origin:
+        if options.is_whole or not options.update or not results.origin:
             when = f"on {datetime.now(UTC):%Y-%m-%d}, in {(time.perf_counter() - started) / 60:.0f} minutes"
-            page.origin = f"`make bench` wrote this page {when}. Fact tables have {options.rows:,} rows."
-            page.machine = machine
-            page.elsewhere = {}
+            results.origin = f"`make bench` measured these figures {when}. Fact tables have {options.rows:,} rows."
+            results.machine = machine
+            results.elsewhere = {}
         for name in options.only:
-            page.elsewhere.pop(name, None)
-            if page.machine != machine and name_conditions(machine) != name_processors(page.machine):
-                page.elsewhere[name] = name_conditions(machine)
+            results.elsewhere.pop(name, None)
+            if results.machine != machine and name_conditions(machine) != name_processors(results.machine):
+                results.elsewhere[name] = name_conditions(machine)
         if not options.update:
-            page.rows = {name: page.rows[name] for name in options.only}
-            page.headlines = {}
-        page.headlines |= judge.headlines
-        if output := options.output or (RESULTS if options.update else None):
-            output.write_text(page.render(sections, fact_rows=options.rows), encoding="utf-8")
-        if options.update and not options.output and (readme := RESULTS.parents[1] / "README.md").exists():
-            readme.write_text(page.insert_headlines(readme.read_text(encoding="utf-8")), encoding="utf-8")
+            results.rows = {name: results.rows[name] for name in options.only}
+    if options.output:
+        options.output.write_text(results.render(), encoding="utf-8")
+    elif options.update:
+        results.write(RECORDS)
+        publish_results(results, RECORDS.parent)
     print(*_summarize(judge, options), sep="\n")
     return 1 if judge.list_failures() else 0
 
 
-def _open_page(options: argparse.Namespace, machine: Sequence[str]) -> Page:
-    """Return the page with the records that apply to this run."""
+def _read_results(options: argparse.Namespace, machine: Sequence[str]) -> Results:
+    """Return the results with the records that apply to this run."""
     here = name_processors(machine)
-    if not options.is_comparable or not RESULTS.exists():
-        return Page(recorded_on=here)
-    page = Page.parse(RESULTS.read_text(encoding="utf-8"))
-    if options.accept and not options.is_whole and page.recorded_on != here:
+    if not options.is_comparable or not RECORDS.exists():
+        return Results(recorded_on=here)
+    results = Results.read(RECORDS)
+    if options.accept and not options.is_whole and results.recorded_on != here:
         raise SystemExit(
-            f"the records of {RESULTS.name} are from another machine, with {page.recorded_on}. "
+            f"the records of {RECORDS.name} are from another machine, with {results.recorded_on}. "
             "Run all benchmarks to replace them, or keep them with --update."
         )
-    return replace(page, recorded_on=here) if options.accept else page
+    return replace(results, recorded_on=here) if options.accept else results
 
 
 def _summarize(judge: Judge, options: argparse.Namespace) -> Iterator[str]:
@@ -178,8 +177,8 @@ def _parse_options(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(
         "--baseline", type=_parse_checkout, help=f"a checkout to compare with, instead of release {RELEASE}"
     )
-    parser.add_argument("--output", type=Path, help="the file for the page; a whole run writes benchmarks/results.md")
-    parser.add_argument("--update", action="store_true", help="replace the rows of these benchmarks in results.md")
+    parser.add_argument("--output", type=Path, help="write all rows to this Markdown file, and record nothing")
+    parser.add_argument("--update", action="store_true", help="replace the rows of these benchmarks in the records")
     parser.add_argument(
         "--accept", action="store_true", help="as --update, and record the ratios even if they are worse"
     )

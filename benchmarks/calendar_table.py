@@ -1,4 +1,9 @@
-"""Measures along time over a calendar table, against the plain sum at the same levels."""
+"""Measures along time over a calendar table, against the plain sum at the same levels.
+
+All queries run in the measuring process. With a calendar table, the facts have 20 regions and refer to days by keys
+such as 20240131, and the aggregate has a row for each day and region. A cube computes its calendar once and updates it
+by the days of the rows that a commit has changed.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,11 @@
 
 Every figure is what somebody outside sees, so it holds the time between two looks (4 ms) and what the watchers
 themselves take of the machine.
+
+The nodes are three `af node start` processes on one machine, each with its own NATS servers. To simulate the failure of
+a machine, a node and its servers are killed at once. During a failover, both surviving nodes are polled with
+`GET /api/cluster` every 4 ms, send each other messenger requests every 5 ms, and write by compare-and-set. A pause is
+the time between two successful responses. Idle load is measured for 20 s, with one sample for each node.
 """
 
 from __future__ import annotations
@@ -154,13 +159,7 @@ def _death(what: str, kill: Callable[[ClusterNode], None], trials: int, tell: Te
                 f" requests {requests[-1]:.3f} s, writes {unwritten[-1]:.2f} s; lost {lost[-1]}"
             )
     return [
-        Figure(
-            f"`kill -9` of the leader's {what}: time until a new leader",
-            leaderless,
-            "s",
-            Bound(10, most=15),
-            f"{what}-death",
-        ),
+        Figure(f"`kill -9` of the leader's {what}: time until a new leader", leaderless, "s", Bound(10, most=15)),
         Figure("… longest pause of reads", reads, "s", Bound(PAUSE_MAX_S)),
         Figure("… longest pause of messenger requests", requests, "s", Bound(PAUSE_MAX_S)),
         Figure("… longest pause of acknowledged writes", unwritten),

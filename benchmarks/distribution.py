@@ -1,4 +1,8 @@
-"""Queries to two data nodes with one engine thread each, against one node with two threads and the same facts."""
+"""Queries to two data nodes with one engine thread each, against one node with two threads and the same facts.
+
+Two data nodes are processes with one engine thread and half of the 6,000,000 rows each. They answer over NATS to a
+query cube in the measuring process. The reference is a cube in that process with all rows and two threads.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Document databases: writes and new copies against bare SQLite, reads against a bare route, replication."""
+"""Document databases: writes and new copies against bare SQLite, reads against a bare route, replication.
+
+A write is acknowledged when it is on disk. Replication is measured on three node processes.
+"""
 
 from __future__ import annotations
 

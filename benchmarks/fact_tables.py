@@ -1,4 +1,11 @@
-"""A subscription business with seven parts: its start and typical questions, against an earlier release and SQL."""
+"""A subscription business with seven parts: its start and typical questions, against an earlier release and SQL.
+
+A subscription business has 2,000 accounts, 20,000 users and up to a million events. The events have three levels from
+measures, and the age of their user as a computed one, whose members are most of what a start saves. This checkout
+serves it as one cube with `parts`, and the earlier release as a query cube over the same cubes and one for the tags.
+All times are the processor time of the node, without aggregates and the response cache. A start lasts until the node is
+idle. The answers of both nodes are compared, and that for the tags with SQL in DuckDB alone.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,9 @@ with Ground(rows=600_000) as ground:
     ground.cube.query_sync(CubeQuery(measures=["lines"]))     # a cube in this process
     ground.node.port                                          # the same in a node of its own
     ground.raw.execute("SELECT count(*) FROM sales")          # the same files in raw DuckDB
+
+The fact table has 27 columns. Unlike a default node, these keep it in a database file, and have no aggregates unless a
+row says so. An uncached query has a random filter, so that the response cache does not help.
 """
 
 from __future__ import annotations

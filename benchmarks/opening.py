@@ -1,4 +1,8 @@
-"""`af open` on large files until its first result."""
+"""`af open` on large files until its first result.
+
+`af open` also starts a node, checks every value and infers a model. DuckDB and calamine only read the file, in a new
+process.
+"""
 
 from __future__ import annotations
 

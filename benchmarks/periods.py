@@ -1,4 +1,7 @@
-"""Measures along time, by the cube against the plain measure at the same levels."""
+"""Measures along time, by the cube against the plain measure at the same levels.
+
+All queries run in the measuring process.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A table on three nodes, divided or whole: the cost of queries, the rows and memory of a node, and the failover."""
+"""A table on three nodes, divided or whole: the cost of queries, the rows and memory of a node, and the failover.
+
+A placed table has two copies on three nodes. Whole copies are on three simulated nodes, and their reference is a fourth
+one without placement.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The processor time that all nodes of a query cube need together. They run in this process."""
+"""The processor time that all nodes of a query cube need together. They run in this process.
+
+Unless a row says otherwise, these are two data nodes and the query cube.
+"""
 
 from __future__ import annotations
 

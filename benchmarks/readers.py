@@ -2,6 +2,11 @@
 
 The facts are such that any filter has a sum that is known for every version: each commit brings the same number of rows
 for each bucket and channel, and the quantity of a row is the number of its bucket and one.
+
+The readers send queries at half the rate that a quiet node can sustain, whether or not earlier queries have been
+answered, so waiting time is included. The writer commits ten times per second. The quiet node has a table of the size
+that the busy node reaches halfway through the writes. Every answer is checked against the known sums of the version
+that it read.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Recorded ratios, and the rule by which a measured one is a regression."""
+"""Recorded ratios, and the rule by which a measured one is a regression.
+
+A record falls when a ratio clearly beats it, and rises only with `--accept`. Absolute times depend on the machine, and
+have no record.
+"""
 
 from __future__ import annotations
 

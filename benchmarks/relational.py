@@ -1,4 +1,9 @@
-"""The processor time in which a table copies and polls a query of PostgreSQL, against release 0.9 and ADBC."""
+"""The processor time in which a table copies and polls a query of PostgreSQL, against release 0.9 and ADBC.
+
+Copies and polls of PostgreSQL count the processor time of the node, without that of the server. ADBC fills a table
+without a key. We receive rows with psycopg's documented `Copy`, which takes about twice as long for each row as its
+undocumented call of libpq.
+"""
 
 from __future__ import annotations
 

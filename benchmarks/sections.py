@@ -1,4 +1,4 @@
-"""All benchmarks, by the sections of the results page, and the figures at its top."""
+"""All benchmarks, in sections. The docstring of the module or package of each one has its method."""
 
 from __future__ import annotations
 
@@ -96,13 +96,10 @@ class Experiment:
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A part of the results page."""
+    """Benchmarks that belong together."""
 
     name: str
     """Selects all its benchmarks in `--only`."""
-    title: str
-    method: str
-    """The text below its tables. `{rows}` stands for the size of the fact tables."""
     benchmarks: Mapping[str, Comparison | Experiment]
     """By their names in `--only`."""
 
@@ -120,22 +117,6 @@ def _on_each_layout(
 SECTIONS: Sequence[Section] = (
     Section(
         "visits",
-        "Visits to a pivot table",
-        """\
-A shop has half of {rows} orders, as a star and as one wide table. Each row starts a fresh node with default settings,
-waits until it is idle, and asks it over HTTP. A visit is 30 generated steps of a user who changes one thing at a time.
-No query is sent twice, and the node has seen none of them before. After a step, the user pauses until the node is idle,
-or has worked for 4 s. All times are processor time, and the mean of the steps is geometric. *All work* also counts what
-the node does in the pauses, such as building aggregates. A first visit has three seeds, each on a fresh node.
-
-Three more kinds of visit go to the star. One has 12 steps, and each of its queries also counts the distinct buyers. A
-quick user pauses for 0.5 s, so the time of a step includes any build that runs beside it. The visit to ten times the
-rows has one seed, and its pauses last until the node is idle. The commits of the first minute go to the wide table, and
-begin without waiting for an idle node. They have no target, because only a database in memory makes them wait.
-
-DuckDB has its tables in memory, compressed by a `CHECKPOINT`, and Polars has categorical texts. Both run in the
-measuring process, without HTTP and without summary tables. Every answer of the node and of Polars is compared with that
-of SQL. For the 12 pivots, aggregates and the response cache are turned off.""",
         {
             **_on_each_layout("visit", work.measure_visits),
             "distinct-visit": Experiment(work.measure_distinct_counts, 1),
@@ -148,13 +129,6 @@ of SQL. For the 12 pivots, aggregates and the response cache are turned off.""",
     ),
     Section(
         "pressure",
-        "Visits under pressure",
-        """\
-These rows show whether background work delays users. The same visits go to a fresh node of this checkout and to one of
-an earlier release, and the mean wall time of a step is compared. A commit adds 100 orders. The last three scenarios use
-the star and a memory limit. The target for their peak memory is the size of a container in which that limit is the
-default. Each of the 20 users takes 8 steps, with pauses of a second, and each of the 50 cubes gets two steps. Every
-answer is compared with that of SQL over the rows of its version.""",
         {
             **_on_each_layout("no-pauses", pressure.measure_without_pauses),
             **_on_each_layout("commits", pressure.measure_with_commits),
@@ -165,25 +139,6 @@ answer is compared with that of SQL over the rows of its version.""",
     ),
     Section(
         "applications",
-        "Applications",
-        """\
-The routes belong to an application with 100 routes in ten routers. The first route gets two singletons and one
-component that is opened and closed for each request. The other two are in the middle, and get one singleton. Each
-framework serves them in one process without an access log, to 8 connections. Both sides of a row run on the same event
-loop, which is asyncio unless the row names another. Processor time varies by about 15 % between runs, so the target is
-about instructions. valgrind counts them in all threads of the server, without those of the kernel. They do not show
-cache misses, so their ratio is usually better than that of the times.
-
-A test starts an application with all installed starters, sends it one request, and stops it. The application has a
-route for every tenth component. It creates all components, while dishka creates only those that the route needs. Our
-check of a password is slow on purpose, and the reference compares plain texts.
-
-The loads of the connection pool are tasks that sleep in PostgreSQL, without HTTP. The plain queue is SQLAlchemy's pool
-of the same size. Four clients send the quick requests of 0.1 s. The batch has 108 items of 0.5 s, and a pool of 10.
-
-A start is timed from launching the process to the first answer of a cube, or of the same SQL in a route. With only
-the starter `web`, it ends with the first answer of a route. The fixed costs of a start have no target: tests cap its
-modules and components.""",
         {
             "routes": Comparison(lambda _: compare_with_frameworks("asyncio"), 30),
             "routes-uvloop": Comparison(lambda _: compare_with_frameworks("uvloop"), 30),
@@ -202,40 +157,14 @@ modules and components.""",
     ),
     Section(
         "star",
-        "Star Schema Benchmark and everyday pivots",
-        """\
-The Star Schema Benchmark is by Patrick O'Neil, Elizabeth O'Neil and Xuedong Chen. The data is generated by our own
-formulas, not by their `dbgen`: {rows} order lines, and the dimension tables of scale factor 1. The pivots use the same
-data, sorted by date. All times are processor time. Ours is that of a node that answers over HTTP with its response
-cache turned off; the reference is SQL in DuckDB alone. Both have their tables in memory, and DuckDB has had a
-`CHECKPOINT`. Aggregates are off, because the same queries are asked again and again.""",
         {"ssb": Comparison(compare_star_queries, 25), "pivots": Comparison(compare_pivots, 25)},
     ),
     Section(
         "query-shapes",
-        "Query shapes of ClickBench and h2oai",
-        """\
-The queries have the shapes of ClickHouse's ClickBench and of the group-by part of h2oai's db-benchmark. The rows
-are our own: a third of {rows}, generated. So the times cannot be compared with published results. Both sides read
-copies of one file in the measuring process, with one thread and without aggregates, and all times are processor
-time. A cube always sorts its answer, and the SQL only does where the original does. Queries for the first rows in
-an order are drillthroughs. The run prints the times of each shape.
-
-Two kinds of shapes are slower, because the cube answers more than the SQL. A drillthrough also counts the rows of
-its cell, which is a second scan (ClickBench 23 to 26). One scan for both is no faster, unless it keeps all rows in
-memory. The two largest values of each group (h2oai 8) are cells, so a second scan counts their rows. Each query also
-has a fixed cost of up to a millisecond, which raises the ratios of the quickest shapes.""",
         {"shapes": Experiment(compare_shapes)},
     ),
     Section(
         "engine",
-        "Cube queries",
-        """\
-The fact table has {rows} rows and 27 columns, and is sorted by date. Unlike a default node, these keep it in a database
-file, and have no aggregates unless a row says so. The small query reads the flights of the sample application instead.
-An uncached query has a random filter, so that the response cache does not help. Polars, DataFusion and chdb hold the
-same data in the form that suits each of them best. Spark is one process that reads Parquet files, and needs
-Java 17.""",
         {
             "small-query": Comparison(lambda _: compare_small_queries()),
             "suite": Comparison(engine_suite, 25),
@@ -262,11 +191,6 @@ Java 17.""",
     ),
     Section(
         "tenants",
-        "Embedded dashboards",
-        """\
-The dashboard has the six cards of the guide, in the time zone of Vienna. Each tenant has 1,000 orders, and all times
-are the processor time of the node. One dashboard runs in a Chromium that already has the files. The others replay
-its requests and messages over shared HTTP connections, each with a WebSocket of its own. Every order is a commit.""",
         {
             "viewers": Experiment(compare_dashboard, 5),
             "viewers-loads": Experiment(compare_loads, 5),
@@ -277,11 +201,6 @@ its requests and messages over shared HTTP connections, each with a WebSocket of
     ),
     Section(
         "measures",
-        "Time measures and trees",
-        """\
-All queries run in the measuring process, on {rows} rows. With a calendar table, the facts have 20 regions and refer to
-days by keys such as 20240131, and the aggregate has a row for each day and region. A cube computes its calendar once
-and updates it by the days of the rows that a commit has changed.""",
         {
             "along-time": Comparison(along_time),
             "calendar-table": Comparison(lambda ground: compare_with_sums(ground.rows), 20),
@@ -290,11 +209,6 @@ and updates it by the days of the rows that a commit has changed.""",
     ),
     Section(
         "risk",
-        "Risk vectors",
-        """\
-These are processor times of all threads, for 50,000 trades with 250 scenarios in 100 books. numpy computes the same
-answer from one matrix in memory. The aggregate has a row for each book.
-The firm has 100,000 trades in four currencies.""",
         {
             "vectors": Comparison(lambda ground: compare_with_numpy(ground.rows)),
             "vectors-changes": Comparison(lambda ground: compare_after_changes(ground.rows)),
@@ -302,19 +216,6 @@ The firm has 100,000 trades in four currencies.""",
     ),
     Section(
         "writes",
-        "Loading and writing rows",
-        """\
-The readers send queries at half the rate that a quiet node can sustain, whether or not earlier queries have been
-answered, so waiting time is included. The writer commits ten times per second. The quiet node has a table of the size
-that the busy node reaches halfway through the writes. Every answer is checked against the known sums of the version
-that it read.
-
-`af open` also starts a node, checks every value and infers a model. DuckDB and calamine only read the file, in a new
-process.
-
-Copies and polls of PostgreSQL count the processor time of the node, without that of the server. ADBC fills a table
-without a key. We receive rows with psycopg's documented `Copy`, which takes about twice as long for each row as its
-undocumented call of libpq.""",
         {
             "load": Comparison(lambda _: sample_data()),
             "open": Comparison(compare_openings, 120),
@@ -328,10 +229,6 @@ undocumented call of libpq.""",
     ),
     Section(
         "live",
-        "Live data",
-        """\
-The keys are UUIDs in a text column, and every second row replaces another. Both sides write to a file with one engine
-thread. The processor time of the node includes HTTP, and that of DuckDB does not.""",
         {
             "live-commits": Comparison(compare_commits, 30),
             "live-dashboards": Comparison(compare_dashboards, 50),
@@ -344,8 +241,6 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
     ),
     Section(
         "storage",
-        "Documents and keyed tables",
-        "A write is acknowledged when it is on disk. Replication and recovery are measured on three node processes.",
         {
             "documents": Comparison(lambda _: documents(), 20),
             "restores": Comparison(lambda _: compare_restores()),
@@ -357,27 +252,10 @@ thread. The processor time of the node includes HTTP, and that of DuckDB does no
     ),
     Section(
         "fact-tables",
-        "Several fact tables",
-        """\
-A subscription business has 2,000 accounts, 20,000 users and up to a million events. The events have three levels from
-measures, and the age of their user as a computed one, whose members are most of what a start saves.
-This checkout serves it as one cube with `parts`, and the earlier release as a query cube over the same cubes and one
-for the tags. All times are the processor time of the node, without aggregates and the response cache. A start lasts
-until the node is idle. The answers of both nodes are compared, and that for the tags with SQL in DuckDB alone.""",
         {"parts": Comparison(compare_fact_tables, 60)},
     ),
     Section(
         "distribution",
-        "Distributed cubes",
-        """\
-Two data nodes are processes with one engine thread and half of the {rows} rows each. They answer over NATS to a query
-cube in the measuring process. The reference is a cube in that process with all rows and two threads. A data node that
-joins is timed until its rows appear in the answers of the query cube. Processor time is that of two data nodes and the
-query cube together, all in one process. A placed table has two copies on three nodes. Whole copies are on three
-simulated nodes, and their reference is a fourth one without placement. A written table is on three real nodes, whose
-processor time includes their NATS servers. The load is one Arrow request with a million rows, for which
-`server.max-body-size` is raised. Each of the ten frozen scenarios has changed 1,000 of them. A write that gets
-`MAYBE_WRITTEN` is retried with its `Idempotency-Key`, and its time includes all attempts.""",
         {
             "distributed": Comparison(two_nodes, 40),
             "query-cubes": Comparison(processor_time),
@@ -393,11 +271,6 @@ processor time includes their NATS servers. The load is one Arrow request with a
     ),
     Section(
         "messages",
-        "Typed messages and durable events",
-        """\
-All times are processor time of the one process that publishes and listens, without that of servers. Typed messages go
-through the same NATS server on both sides. A durable event is an order and its invoice, each written in a transaction
-with the injected session; orders are placed one after the other.""",
         {
             "typed-messages": Comparison(lambda _: compare_typed_messages(), 6),
             "durable-events": Comparison(lambda _: compare_durable_events(), 20),
@@ -405,22 +278,12 @@ with the injected session; orders are placed one after the other.""",
     ),
     Section(
         "jobs",
-        "Durable listeners as a job queue",
-        """\
-A job inserts one row through an `AsyncSession`, in every queue. Its time is the processor time of the worker and of
-PostgreSQL together, without publishing and without fsync. Four jobs run at once, with PgQueuer up to 20.""",
         {
             "job-queues": Comparison(lambda _: compare_job_queues()),
         },
     ),
     Section(
         "cluster",
-        "A cluster of three nodes",
-        """\
-The nodes are three `af node start` processes on one machine, each with its own NATS servers. To simulate the failure of
-a machine, a node and its servers are killed at once. During a failover, both surviving nodes are polled with
-`GET /api/cluster` every 4 ms, send each other messenger requests every 5 ms, and write by compare-and-set. A pause is
-the time between two successful responses. Idle load is measured for 20 s, with one sample for each node.""",
         {
             "node-death": _without_facts(cluster.node_death),
             "machine-death": _without_facts(cluster.machine_death),
@@ -434,18 +297,6 @@ the time between two successful responses. Idle load is measured for 20 s, with 
 
 ON_REQUEST = Section(
     "on-request",
-    "Other engines in detail",
-    "These benchmarks run only when they are named. The fact table has {rows} rows.",
     {"questions": Comparison(each_question, 60), "cubejs": Comparison(cubejs, 60)},
 )
-
-HEADLINES: Mapping[str, str] = {
-    "visit-star": "One click in a pivot table, over joined tables",
-    "visit-work-star": "The first 30 clicks, including background work",
-    "visits-star": "The first 150 clicks, including background work",
-    "visit-wide": "One click in a pivot table, over a single table",
-    "routes": "A request to a route with three injected components",
-    "start": "Starting the sample application",
-    "node-death": "Failover: a new leader after `kill -9` of the old one",
-}
-"""The titles of the headline figures, by the names of their cases and figures."""
+"""These benchmarks run only when they are named."""

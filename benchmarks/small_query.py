@@ -1,4 +1,7 @@
-"""The fixed cost of a query: a cube in this process against DuckDB alone, where there is little to read."""
+"""The fixed cost of a query: a cube in this process against DuckDB alone, where there is little to read.
+
+It reads the flights of the sample application.
+"""
 
 from __future__ import annotations
 

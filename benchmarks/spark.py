@@ -1,4 +1,7 @@
-"""Cubes over Spark: what they add to its official client, and whether the memory of a node grows with the facts."""
+"""Cubes over Spark: what they add to its official client, and whether the memory of a node grows with the facts.
+
+Spark is one process that reads Parquet files, and needs Java 17.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The time of a start: the sample node against the same stack by hand, and `af --help` against a bare Python."""
+"""The time of a start: the sample node against the same stack by hand, and `af --help` against a bare Python.
+
+A start is timed from launching the process to the first answer of a cube, or of the same SQL in a route. With only the
+starter `web`, it ends with the first answer of a route. The fixed costs of a start have no target: tests cap its
+modules and components.
+"""
 
 from __future__ import annotations
 

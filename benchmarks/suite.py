@@ -1,4 +1,7 @@
-"""Pivot queries to our cube, against the engines that one might use instead."""
+"""Pivot queries to our cube, against the engines that one might use instead.
+
+Polars, DataFusion and chdb hold the same data in the form that suits each of them best.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Keyed tables: writes and reads against bare SQLite, two nodes against requests, and the death of a node."""
+"""Keyed tables: writes and reads against bare SQLite, two nodes against requests, and the death of a node.
+
+A write is acknowledged when it is on disk. Recovery is measured on three node processes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Queries over a tree, against the same queries over a table that has the levels as columns."""
+"""Queries over a tree, against the same queries over a table that has the levels as columns.
+
+All queries run in the measuring process.
+"""
 
 from __future__ import annotations
 

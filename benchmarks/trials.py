@@ -67,16 +67,12 @@ class Figure:
         values: one or more of each trial.
         unit: in which.
         bound: what it is judged by; None for a figure that is only known.
-        name: identifies a headline figure.
-        reference: what a headline figure is compared with.
     """
 
     title: str
     values: Sequence[float]
     unit: Unit = "s"
     bound: Bound | None = None
-    name: str = ""
-    reference: str = ""
 
     @property
     def verdict(self) -> Verdict:

@@ -1,4 +1,8 @@
-"""Value at risk from arrays of scenarios, against numpy over the same numbers."""
+"""Value at risk from arrays of scenarios, against numpy over the same numbers.
+
+These are processor times of all threads, for 50,000 trades with 250 scenarios in 100 books. numpy computes the same
+answer from one matrix in memory. The aggregate has a row for each book. The firm has 100,000 trades in four currencies.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Enters measurements into the results page, and collects the reasons why a run fails."""
+"""Enters measurements into the results, and collects the reasons why a run fails."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from benchmarks.comparison import Line, ratio_text
 from benchmarks.records import TOLERANCE, TOLERANCE_ELSEWHERE, label_rows, read_ratios
-from benchmarks.report import FAILED, REGRESSED, Page, Row, format_rows, select_headlines
+from benchmarks.report import FAILED, REGRESSED, Results, format_rows
 from benchmarks.trials import Figure
 
 
@@ -20,27 +20,25 @@ class Measurement:
 
 
 class Judge:
-    """Compares measurements with the records of a page, and replaces its rows.
+    """Compares measurements with the records, and replaces the rows.
 
     Args:
-        page: the results so far.
-        is_elsewhere: whether its records are from another kind of machine. They then stay as they are.
+        results: those so far.
+        is_elsewhere: whether their records are from another kind of machine. They then stay as they are.
         accept: whether the measured ratios become the records, also if they are worse.
 
     Attributes:
         errors: those of each benchmark that failed.
         regressions: for each benchmark, the rows that exceeded their record in every measurement, with the figures.
         unmatched: for each benchmark, the rows that had a record and no longer exist.
-        headlines: the headline figures that were measured.
     """
 
-    def __init__(self, page: Page, *, is_elsewhere: bool, accept: bool) -> None:
+    def __init__(self, results: Results, *, is_elsewhere: bool, accept: bool) -> None:
         self.errors: dict[str, list[str]] = {}
         self.regressions: dict[str, dict[str, str]] = {}
         self.unmatched: dict[str, list[str]] = {}
-        self.headlines: dict[str, Row] = {}
-        self._page = page
-        self._before = dict(page.rows)
+        self._results = results
+        self._before = dict(results.rows)
         self._is_elsewhere = is_elsewhere
         self._accept = accept
 
@@ -50,7 +48,7 @@ class Judge:
         if measurement.errors:  # the time of a wrong result means nothing
             self.errors[name] = measurement.errors
             self.regressions[name] = {}
-            self._page.rows[name] = [row | {"status": FAILED} for row in before or [{"benchmark": "Not measured"}]]
+            self._results.rows[name] = [row | {"status": FAILED} for row in before or [{"benchmark": "Not measured"}]]
             return
         labelled = zip(label_rows(before), before, strict=True)
         records = {label: float(row["record"]) for label, row in labelled if row.get("record")}
@@ -70,8 +68,7 @@ class Judge:
                 found[label] = f"{ratio_text(ratio.median)}, and the record is {row['record']}"
         self.regressions[name] = found
         self.unmatched[name] = list(records)
-        self._page.rows[name] = rows
-        self.headlines |= select_headlines(measurement.results)
+        self._results.rows[name] = rows
 
     def list_failures(self) -> list[str]:
         """Return a line for each reason why the run fails. A missed target is none."""

@@ -1,4 +1,9 @@
-"""All written tables share one log. This measures small writes beside a large load, and beside a compaction."""
+"""All written tables share one log. This measures small writes beside a large load, and beside a compaction.
+
+The load is one Arrow request with a million rows, for which `server.max-body-size` is raised. Each of the ten frozen
+scenarios has changed 1,000 of them. A write that gets `MAYBE_WRITTEN` is retried with its `Idempotency-Key`, and its
+time includes all attempts.
+"""
 
 from __future__ import annotations
 

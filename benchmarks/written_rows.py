@@ -1,4 +1,7 @@
-"""A written table with `copies: all` on three real nodes: its idle cost, the cost of a row, and the pause of a kill."""
+"""A written table with `copies: all` on three real nodes: its idle cost, the cost of a row, and the pause of a kill.
+
+The processor time of the nodes includes their NATS servers.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Durable listeners as a job queue on PostgreSQL, against other queues."""
+"""Durable listeners as a job queue on PostgreSQL, against other queues.
+
+A job inserts one row through an `AsyncSession`, in every queue. Its time is the processor time of the worker and of
+PostgreSQL together, without publishing and without fsync. Four jobs run at once, with PgQueuer up to 20.
+"""
 
 import asyncio
 import contextlib

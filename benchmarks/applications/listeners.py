@@ -1,4 +1,9 @@
-"""The processor time of a typed message against FastStream, and of a durable event against its two transactions."""
+"""The processor time of a typed message against FastStream, and of a durable event against its two transactions.
+
+All times are processor time of the one process that publishes and listens, without that of servers. Typed messages go
+through the same NATS server on both sides. A durable event is an order and its invoice, each written in a transaction
+with the injected session; orders are placed one after the other.
+"""
 
 import asyncio
 import contextlib

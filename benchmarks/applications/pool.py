@@ -1,4 +1,8 @@
-"""Loads that fill the connection pool, on our pool and on SQLAlchemy's plain first-come queue."""
+"""Loads that fill the connection pool, on our pool and on SQLAlchemy's plain first-come queue.
+
+The loads of the connection pool are tasks that sleep in PostgreSQL, without HTTP. The plain queue is SQLAlchemy's pool
+of the same size. Four clients send the quick requests of 0.1 s. The batch has 108 items of 0.5 s, and a pool of 10.
+"""
 
 import asyncio
 import time

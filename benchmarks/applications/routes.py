@@ -1,4 +1,12 @@
-"""The work of the server for three kinds of route, against other frameworks on the same event loop."""
+"""The work of the server for three kinds of route, against other frameworks on the same event loop.
+
+The routes belong to an application with 100 routes in ten routers. The first route gets two singletons and one
+component that is opened and closed for each request. The other two are in the middle, and get one singleton. Each
+framework serves them in one process without an access log, to 8 connections. Both sides of a row run on the same event
+loop, which is asyncio unless the row names another. Processor time varies by about 15 % between runs, so the target is
+about instructions. valgrind counts them in all threads of the server, without those of the kernel. They do not show
+cache misses, so their ratio is usually better than that of the times.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The cost of one test that starts an application and sends it a request, against FastAPI's `TestClient`."""
+"""The cost of one test that starts an application and sends it a request, against FastAPI's `TestClient`.
+
+A test starts an application with all installed starters, sends it one request, and stops it. The application has a
+route for every tenth component. It creates all components, while dishka creates only those that the route needs. Our
+check of a password is slow on purpose, and the reference compares plain texts.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A table of sales with UUIDs as text keys, in a node and in DuckDB alone, and the rows that are written to it."""
+"""A table of sales with UUIDs as text keys, in a node and in DuckDB alone, and the rows that are written to it.
+
+The keys are UUIDs in a text column, and every second row replaces another. Both sides write to a file with one engine
+thread. The processor time of the node includes HTTP, and that of DuckDB does not.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The wait of small commits while a fresh node has yet to compress the rows that it has loaded."""
+"""The wait of small commits while a fresh node has yet to compress the rows that it has loaded.
+
+The commits of the first minute go to the wide table, and begin without waiting for an idle node. They have no target,
+because only a database in memory makes them wait.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""The time until a response where background work could be in the way, against the same on an earlier release."""
+"""The time until a response where background work could be in the way, against the same on an earlier release.
+
+These rows show whether background work delays users. The same visits go to a fresh node of this checkout and to one of
+an earlier release, and the mean wall time of a step is compared. A commit adds 100 orders. The last three scenarios use
+the star and a memory limit. The target for their peak memory is the size of a container in which that limit is the
+default. Each of the 20 users takes 8 steps, with pauses of a second, and each of the 50 cubes gets two steps. Every
+answer is compared with that of SQL over the rows of its version.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,19 @@
-"""The processor time of a node, against that of DuckDB alone and of Polars."""
+"""The processor time of a node, against that of DuckDB alone and of Polars.
+
+A shop has 3,000,000 orders, as a star and as one wide table. Each row starts a fresh node with default settings, waits
+until it is idle, and asks it over HTTP. A visit is 30 generated steps of a user who changes one thing at a time. No
+query is sent twice, and the node has seen none of them before. After a step, the user pauses until the node is idle, or
+has worked for 4 s. All times are processor time, and the mean of the steps is geometric. *All work* also counts what
+the node does in the pauses, such as building aggregates. A first visit has three seeds, each on a fresh node.
+
+Three more kinds of visit go to the star. One has 12 steps, and each of its queries also counts the distinct buyers. A
+quick user pauses for 0.5 s, so the time of a step includes any build that runs beside it. The visit to ten times the
+rows has one seed, and its pauses last until the node is idle.
+
+DuckDB has its tables in memory, compressed by a `CHECKPOINT`, and Polars has categorical texts. Both run in the
+measuring process, without HTTP and without summary tables. Every answer of the node and of Polars is compared with that
+of SQL. For the 12 pivots, aggregates and the response cache are turned off.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +72,7 @@ def measure_visits(layout: Layout, ground: Ground, trials: int, tell: Tell) -> S
                 visits = [_time_visit(node, steps, references, node.pause, tell) for steps in generated]
                 firsts.append(_describe_first_visit(layout, visits[0], node))
                 if seed == SEEDS[0]:
-                    series.append(_describe_series(layout, visits, node))
+                    series.append(_describe_series(visits, node))
     return [*merge_trials(firsts), *merge_trials(series)]
 
 
@@ -65,23 +80,23 @@ def _describe_first_visit(layout: Layout, visit: _Visit, node: Node) -> Sequence
     title = f"Step of the first visit to {LAYOUTS[layout]}, against DuckDB"
     work_title = "… all work of the visit, against DuckDB"
     return [
-        Figure(title, [_divide(visit.times, BY_HAND)], "x", Bound(0.35, noisy=True), f"visit-{layout}", BY_HAND),
+        Figure(title, [_divide(visit.times, BY_HAND)], "x", Bound(0.35, noisy=True)),
         Figure("… against Polars", [_divide(visit.times, POLARS)], "x", Bound(0.5, noisy=True)),
         *_describe_steps(visit),
         Figure("… background work in the pauses of the visit", [(visit.work_ms - _add_up(visit.times, OURS)) / 1000]),
-        Figure(work_title, [visit.work_ratio], "x", Bound(1.6, noisy=True), f"visit-work-{layout}", BY_HAND),
+        Figure(work_title, [visit.work_ratio], "x", Bound(1.6, noisy=True)),
         Figure("… background work after the start, before the visit", [node.after_start_ms / 1000]),
     ]
 
 
-def _describe_series(layout: Layout, visits: Sequence[_Visit], node: Node) -> Sequence[Figure]:
+def _describe_series(visits: Sequence[_Visit], node: Node) -> Sequence[Figure]:
     whole = _Visit([step for visit in visits for step in visit.times], sum(visit.work_ms for visit in visits))
     work_title = "… all work, against DuckDB"
     return [
         Figure("Step of five visits, against DuckDB", [_divide(whole.times, BY_HAND)], "x", Bound(0.35, noisy=True)),
         Figure("… against Polars", [_divide(whole.times, POLARS)], "x", Bound(0.5, noisy=True)),
         *_describe_steps(whole),
-        Figure(work_title, [whole.work_ratio], "x", Bound(1.1, noisy=True), f"visits-{layout}", BY_HAND),
+        Figure(work_title, [whole.work_ratio], "x", Bound(1.1, noisy=True)),
         Figure("… memory of the node afterwards", [resident_memory_mb(node.pid)], "MB"),
     ]
 

@@ -117,7 +117,7 @@ def test_what_cannot_be_opened_is_named_and_the_run_has_failed(
     def closed(_: Ground) -> AbstractContextManager[Sequence[Case]]:
         raise RuntimeError("no oven")
 
-    monkeypatch.setattr(program, "SECTIONS", [Section("some", "Some", "", {"suite": Comparison(closed)})])
+    monkeypatch.setattr(program, "SECTIONS", [Section("some", {"suite": Comparison(closed)})])
     output = tmp_path / "results.md"
     assert program.main(["--only", "suite", "--rows", "1", "--rounds", "1", "--output", str(output)]) == 1
     assert "Not measured, because it failed: suite" in output.read_text()
@@ -181,7 +181,7 @@ def test_a_small_run_of_the_engine_ends_with_a_page(tmp_path: Path) -> None:
     )
     program.main(["--only", chosen, "--rows", "250000", "--rounds", "1", "--trials", "1", "--output", str(output)])
     text = output.read_text(encoding="utf-8")
-    assert "The fact table has 250,000 rows" in text
+    assert "Fact tables have 250,000 rows" in text
     assert "because it failed" not in text
 
 

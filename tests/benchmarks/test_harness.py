@@ -14,9 +14,8 @@ from benchmarks.__main__ import main
 from benchmarks.cluster_nodes import ClusterNode
 from benchmarks.comparison import OURS, Case, Line, Samples, Target, measure
 from benchmarks.processes import python, served
-from benchmarks.report import Page, format_rows, select_headlines
-from benchmarks.sections import HEADLINES, ON_REQUEST, SECTIONS, Comparison, Section
-from benchmarks.trials import Bound, Figure
+from benchmarks.report import Results, format_rows
+from benchmarks.sections import ON_REQUEST, SECTIONS, Comparison
 from tests.benchmarks.published_texts import FILES, squeeze
 
 QUIET: Callable[[str], None] = lambda _: None  # noqa: E731
@@ -74,27 +73,11 @@ def test_a_ratio_compares_within_rounds() -> None:
     assert line([1.5, 15.0, 150.0], [1.0, 10.0, 100.0], Target(1.6)).ratio == 1.5
 
 
-def test_the_page_is_a_table_with_its_rules() -> None:
+def test_the_report_of_a_run_has_the_machine_and_every_row() -> None:
     lines = [line([12.0, 14.0, 13.0], [10.0, 10.0, 10.0], Target(1.1))]
-    section = Section("some", "Some cases", "On {rows} rows.", {"routes": SECTIONS[2].benchmarks["routes"]})
-    text = Page("", ["2 cores"], rows={"routes": format_rows(lines)}).render([section, SECTIONS[1]], fact_rows=6_000)
+    text = Results("", ["2 cores"], rows={"routes": format_rows(lines)}).render()
     assert "| A case | 13.0 (12.0) | the reference | 10.0 (10.0) | 1.30 (1.20) | 3 | ≤ 1.10 | missed |" in squeeze(text)
     assert "- 2 cores" in text
-    assert text.endswith("On 6,000 rows.\n")
-    assert SECTIONS[1].title not in text
-
-
-def test_the_page_begins_with_the_headline_figures() -> None:
-    """A case counts with its first reference, which its target is about."""
-    case, ours = Case("routes", "A route", lambda: 0.0), Samples([1.0])
-    lines = [Line(case, ours, "FastAPI", Samples([2.0]), Target(1)), Line(case, ours, "Other", Samples([4.0]))]
-    figures = [Figure("A failover", [2.5], "s", Bound(10), "node-death"), Figure("Another", [1.0])]
-    text = Page(headlines=select_headlines([*lines, *figures])).render([], fact_rows=1)
-    assert squeeze(text).partition("\n## ")[0].strip().splitlines()[-2:] == [
-        f"| {HEADLINES['routes']} | 2.0 times as fast (1.00 ms) | FastAPI | ≤ 1.00 | met |",
-        f"| {HEADLINES['node-death']} | 2.500 s | | ≤ 10 s | met |",
-    ]
-    assert len(HEADLINES) <= 8, "the README repeats them"
 
 
 def test_every_benchmark_and_section_has_a_name_of_its_own() -> None:

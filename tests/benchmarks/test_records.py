@@ -13,8 +13,9 @@ from benchmarks import __main__ as program
 from benchmarks.comparison import NOT_INSTALLED, Case, Target
 from benchmarks.processes import ROOT
 from benchmarks.records import label_rows
-from benchmarks.report import Page
+from benchmarks.report import Results
 from benchmarks.sections import SECTIONS, Comparison, Experiment, Section
+from benchmarks.topics import Pick, Topic
 from benchmarks.trials import Bound, Figure
 
 pytestmark = pytest.mark.slow
@@ -25,6 +26,7 @@ class Bench:
 
     def __init__(self, file: Path) -> None:
         self.file = file
+        self.page = file.with_name("results.md")
         self.machine = "2 cores (Some), 8 GiB"
         self.lost, self.share = 0, 1.0
         self._attempts: list[object] = []
@@ -37,7 +39,7 @@ class Bench:
         return code
 
     def read(self, *columns: str, name: str = "routes") -> list[str]:
-        return [Page.parse(self.file.read_text()).rows[name][-1][each] for each in columns]
+        return [Results.read(self.file).rows[name][-1][each] for each in columns]
 
     @contextlib.contextmanager
     def open(self, _: object) -> Iterator[Sequence[Case]]:
@@ -59,11 +61,13 @@ class Bench:
 @pytest.fixture
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bench:
     """It has recorded the ratio 2."""
-    bench = Bench(tmp_path / "benchmarks" / "results.md")
+    bench = Bench(tmp_path / "benchmarks" / "records.json")
     bench.file.parent.mkdir()
-    section = Section("all", "All", "", {"routes": Comparison(bench.open), "writes": Experiment(bench.write)})
+    section = Section("all", {"routes": Comparison(bench.open), "writes": Experiment(bench.write)})
     monkeypatch.setattr(program, "SECTIONS", [section])
-    monkeypatch.setattr(program, "RESULTS", bench.file)
+    monkeypatch.setattr(program, "RECORDS", bench.file)
+    picks = [Pick("A request", "routes", is_headline=True), Pick("A write", "writes", "*time")]
+    monkeypatch.setattr("benchmarks.page.TOPICS", [Topic("All", "", picks)])
     monkeypatch.setattr(program, "machine_facts", lambda: [bench.machine])
     monkeypatch.setattr("gc.collect", lambda: 0)
     assert bench.run(2) == 0
@@ -78,9 +82,10 @@ def test_a_missed_target_is_shown_and_does_not_fail(bench: Bench) -> None:
 def test_a_regression_fails_every_run_until_it_is_accepted(bench: Bench, capsys: pytest.CaptureFixture[str]) -> None:
     assert bench.run(3, 3, 3) == bench.run(3, 3, 3) == bench.run(3, 3, 3, options="--only routes") == 1
     assert bench.read("ratio", "record", "status") == ["3.00 (3.00)", "2.00", "regressed"]
+    assert "Regressed: routes" in bench.page.read_text()
     assert "routes regressed: A route, against bare: 3.00, and the record is 2.00" in capsys.readouterr().out
     assert bench.run(3, options="--only routes --accept") == bench.run(3) == 0
-    assert "Regressed" not in bench.file.read_text()
+    assert "Regressed" not in bench.page.read_text()
 
 
 def test_the_ratio_of_an_experiment_can_regress_too(bench: Bench) -> None:
@@ -127,13 +132,13 @@ def test_another_machine_has_more_tolerance_and_sets_no_records_unasked(bench: B
 def test_the_page_names_the_rows_from_another_machine_until_they_are_measured_again(bench: Bench) -> None:
     own, bench.machine = bench.machine, "16 cores (Other @ 2.00GHz), 64 GiB"
     assert [bench.run(1, options="--only routes --update"), bench.run(options="--only writes --update")] == [0, 0]
-    assert "- Measured later, on 16 cores (Other @ 2.00GHz): routes, writes\n" in bench.file.read_text()
+    assert "- Measured later, on 16 cores (Other @ 2.00GHz): routes, writes\n" in bench.page.read_text()
     assert bench.read("record") == ["2.00"]
     bench.machine = own
     assert bench.run(2, options="--only routes --update") == 0
-    assert "- Measured later, on 16 cores (Other @ 2.00GHz): writes\n" in bench.file.read_text()
+    assert "- Measured later, on 16 cores (Other @ 2.00GHz): writes\n" in bench.page.read_text()
     assert bench.run(2) == 0
-    assert "Measured later" not in bench.file.read_text()
+    assert "Measured later" not in bench.page.read_text()
 
 
 def test_some_benchmarks_update_only_their_rows_and_only_on_request(bench: Bench) -> None:
@@ -143,13 +148,14 @@ def test_some_benchmarks_update_only_their_rows_and_only_on_request(bench: Bench
     assert bench.file.read_text() == before
     assert bench.run(options="--only writes --update") == 0
     assert bench.file.read_text() == before.replace("1.00 x", "1.10 x")
+    assert "| A write |  | 1.10 |" in bench.page.read_text()
 
 
 def test_an_update_also_writes_the_figures_of_the_readme(bench: Bench, tmp_path: Path) -> None:
     readme = tmp_path / "README.md"
     readme.write_text("Before\n\n| benchmark | result | compared with |\n| --- | --- | --- |\n| old | 1 | |\n\nAfter\n")
     assert bench.run(2.1, options="--only routes --update") == 0
-    row = "| A request to a route with three injected components | 2.10 times as long (2.10 ms) | bare |"
+    row = "| A request | 2.10 times as long (2.10 ms) | bare |"
     assert readme.read_text().splitlines()[3:] == ["| --- | --- | --- |", row, "", "After"]
 
 
@@ -166,15 +172,9 @@ def test_other_sizes_are_neither_compared_nor_recorded(
 
 
 def test_each_record_of_the_project_belongs_to_one_row_of_a_benchmark() -> None:
-    page = Page.parse(program.RESULTS.read_text(encoding="utf-8"))
-    assert page.recorded_on
-    assert {"ssb"} <= page.rows.keys() <= {name for section in SECTIONS for name in section.benchmarks}
-    for rows in page.rows.values():
-        labels = [label for label, row in zip(label_rows(rows), rows, strict=True) if row["record"]]
+    results = Results.read(program.RECORDS)
+    assert results.recorded_on
+    assert {"ssb"} <= results.rows.keys() <= {name for section in SECTIONS for name in section.benchmarks}
+    for rows in results.rows.values():
+        labels = [label for label, row in zip(label_rows(rows), rows, strict=True) if "record" in row]
         assert len(set(labels)) == len(labels)
-
-
-def test_the_readme_of_the_project_has_the_headlines_of_its_results() -> None:
-    page = Page.parse(program.RESULTS.read_text(encoding="utf-8"))
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert page.insert_headlines(readme) == readme != Page().insert_headlines(readme)

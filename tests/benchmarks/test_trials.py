@@ -95,7 +95,7 @@ def test_a_section_that_fails_costs_neither_the_others_nor_the_truth(
         raise RuntimeError("no leader in sight")
 
     forming = Experiment(lambda ground, trials, tell: [Figure("It forms", [1.0] * trials)])
-    section = Section("cluster", "A cluster", "", {"idle": Experiment(broken), "formation": forming})
+    section = Section("cluster", {"idle": Experiment(broken), "formation": forming})
     monkeypatch.setattr(program, "SECTIONS", [section])
     output = tmp_path / "results.md"
     assert program.main(["--only", "idle,formation", "--trials", "2", "--output", str(output)]) == 1
@@ -112,8 +112,9 @@ def test_a_run_that_is_late_repeats_less(tmp_path: Path, monkeypatch: pytest.Mon
         asked.append(trials)
         return []
 
-    monkeypatch.setattr(program, "SECTIONS", [Section("some", "Some", "", {"count": Experiment(count, 5)})])
-    monkeypatch.setattr(program, "RESULTS", tmp_path / "results.md")
+    monkeypatch.setattr(program, "SECTIONS", [Section("some", {"count": Experiment(count, 5)})])
+    (tmp_path / "benchmarks").mkdir()
+    monkeypatch.setattr(program, "RECORDS", tmp_path / "benchmarks" / "records.json")
     program.main([])
     monkeypatch.setattr(program, "LATE_AFTER_S", -1)
     program.main([])

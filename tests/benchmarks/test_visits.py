@@ -13,12 +13,11 @@ from benchmarks import __main__ as program
 from benchmarks.facts import Ground
 from benchmarks.peers.polars_shop import PolarsShop
 from benchmarks.processes import ROOT
-from benchmarks.report import Page
-from benchmarks.sections import HEADLINES
 from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.by_hand import check_answer, open_sql
 from benchmarks.visits.queries import STEPS, TWELVE, Pivot, generate_unrelated, generate_visits
 from benchmarks.visits.shop import LAYOUTS, Layout, Shop
+from tests.benchmarks.published_texts import squeeze
 
 ROWS = 4_000
 
@@ -74,7 +73,7 @@ def test_the_baseline_runs_the_framework_of_its_checkout(ground: Ground, tmp_pat
 
 
 @pytest.mark.acceptance
-def test_a_small_run_gives_every_row_and_the_first_headline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_small_run_gives_every_row(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for module, name in ((work, "VISITS"), (work, "UNRELATED"), (pressure, "USERS"), (pressure, "CUBES")):
         monkeypatch.setattr(module, name, 2)
     monkeypatch.setattr(work, "QUICK_PAUSE_S", 0)
@@ -84,7 +83,6 @@ def test_a_small_run_gives_every_row_and_the_first_headline(tmp_path: Path, monk
     output = tmp_path / "results.md"
     options = ["--rows", str(ROWS), "--trials", "1", "--baseline", str(ROOT), "--output", str(output)]
     assert program.main(["--only", names, *options]) == 0
-    page = Page.parse(output.read_text(encoding="utf-8"))
-    assert [*page.rows] == names.split(",")
-    assert page.rows["visit-star"][0]["samples"] == "3"
-    assert next(iter(page.headlines)) == HEADLINES["visit-star"]
+    rows = [line.strip("| ").split(" | ") for line in squeeze(output.read_text(encoding="utf-8")).splitlines()]
+    assert [row[-1] for row in rows if row[-1] in names.split(",")] == names.split(",")
+    assert [row[3] for row in rows if row[-1] == "visit-star"] == ["3"]
