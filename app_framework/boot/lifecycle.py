@@ -1,6 +1,9 @@
 """Starts components in the order of their dependencies and stops them in reverse, with a time limit for each wait.
 
 A single task does both. Each finalizer runs, even when others raise or hang; their failures are reported.
+
+A bean with ``background=True`` is entered in a task of its own, so it must not keep a task group or a cancel scope open
+across its ``yield``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,16 @@
-"""Chooses the components for a parameter. This is the only place that decides what is injected or looked up."""
+"""Chooses the components for a parameter. This is the only place that decides what is injected or looked up.
+
+Several candidates are narrowed down by: the name that `Named` requires; the same alias or `Annotated` metadata; the
+closest `Fit`; ``primary``; the name of the parameter. The start warns if the fit has removed the component that one of
+the last two would choose.
+
+For a list or a dict, components of the item type win over a bean that is the whole collection, with a warning. `Named`
+selects that bean, and for items such as ``str`` so does the name of the parameter. For a tuple or a set, a bean of
+exactly that type wins. If the bean or the hint leaves the item type open, the types or the names must be equal.
+
+A collection or an optional parameter skips, with a warning, a component that is not of its exact type and would close
+a cycle or outlive its request. A parameter keeps its default value if several such inexact components fit.
+"""
 
 from __future__ import annotations
 

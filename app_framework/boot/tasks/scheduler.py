@@ -1,4 +1,9 @@
-"""The scheduler: runs the `@scheduled` methods of components while the application is ready."""
+"""The scheduler: runs the `@scheduled` methods of components while the application is ready.
+
+If the system clock is set, a schedule continues from the new time within one period. After a jump ahead, one of the
+skipped runs is caught up. A run that became due while a cluster had no majority begins when the majority is back,
+unless the next one is due by then. Other nodes notice an interrupted run after 15 seconds.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each row of the table in the reference holds wherever a hint is resolved."""
+"""Each row of the table in `type_hints.md` holds wherever a hint is resolved."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from app_framework.boot import ApplicationContext, Ready
 from app_framework.errors import FrameworkError
 from app_framework.testing import Client, ContextRunner
 
-PAGE = (Path(__file__).parents[3] / "docs" / "reference" / "type-hints.md").read_text(encoding="utf-8")
+PAGE = Path(__file__).with_name("type_hints.md").read_text(encoding="utf-8")
+MANUAL = Path(__file__).parents[3] / "docs" / "concepts" / "components.md"
 TABLE = PAGE.partition("| hint | what is injected | rule |\n| --- | --- | --- |\n")[2].partition("\n\n")[0]
 CELLS = [[cell.strip().replace("\\|", "|") for cell in re.split(r"(?<!\\)\|", row)] for row in TABLE.splitlines()]
 REFUSED = {row[1].strip("`"): row[2].split("`")[1] for row in CELLS if row[2].startswith("refused")}
@@ -86,6 +87,14 @@ def test_the_table_is_read() -> None:
     assert len(INJECTED) > 30
     assert len(REFUSED) > 10
     assert len(INJECTED) + len(REFUSED) == len(CELLS)
+
+
+def test_the_hints_of_the_manual_are_in_the_table() -> None:
+    table = MANUAL.read_text(encoding="utf-8").partition("| hint | receives |\n")[2].partition("\n\n")[0]
+    cells = re.findall(r"^\| (`.*?`) \| ", table, re.MULTILINE)
+    hints = {hint.replace("\\|", "|") for cell in cells for hint in re.findall("`(.+?)`", cell)}
+    assert len(hints) > 10
+    assert hints <= {*INJECTED}
 
 
 @pytest.mark.slow
