@@ -63,7 +63,8 @@ def test_the_upgrade_from_parallel_pods_keeps_pods_and_volumes(shop: Namespace, 
     shop.copy_files(FILES)
     with pytest.raises(AssertionError, match="updates to statefulset spec for fields other than"):
         shop.kubectl("apply", "-k", ".")
-    release, apply = re.findall(r"`kubectl ([^`]+)`", (ROOT / "docs" / "how-to" / "upgrade.md").read_text())
+    steps = (ROOT / "docs" / "how-to" / "upgrade-from-early-releases.md").read_text()
+    release, apply = re.findall(r"`kubectl ([^`]+)`", steps)
     shop.kubectl(*release.split())
     assert read_ids(shop, "pods") == pods
     shop.kubectl(*apply.split())
