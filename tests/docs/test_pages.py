@@ -16,6 +16,8 @@ pytestmark = pytest.mark.slow
 
 DOCS = ROOT / "docs"
 NOT_RUN = ("decisions", "internals")
+EXAMPLES = Path(__file__).with_name("examples")
+"""Further examples in the form of pages, for which the manual has no room."""
 OWN_TEST = "write-a-starter.md"
 """It installs a distribution, which its own test prepares."""
 INSTALLS = re.compile(r'pip install .*(app[-_]framework|starters/|"\.\[)')
@@ -31,9 +33,8 @@ STARTS_PROCESS = re.compile(r"^\$ .*\b(af|pytest|python) ", re.MULTILINE)
 PROCESSES_MAX = 1
 """The number of processes above which a page takes too long for `make test`, except the first page of all."""
 LATER = (
-    "build-a-profit-and-loss-statement.md",
     "coming-from-other-systems.md",
-    "continuous-queries.md",
+    "connect-your-tools.md",
     "use-documents-over-http.md",
 )
 """Further pages that `make test` leaves out. Other pages start a node with documents, and one whose rows change."""
@@ -43,6 +44,7 @@ def pages() -> list[Path]:
     generated = {DOCS / "reference" / name for name in PAGES}
     found = sorted(page for page in DOCS.rglob("*.md") if page.relative_to(DOCS).parts[0] not in NOT_RUN)
     found = [page for page in found if page not in generated]
+    found += [DOCS / "internals" / "rewrites.md", *sorted(EXAMPLES.glob("*.md"))]
     return [ROOT / "README.md", *(page for page in found if page.name != OWN_TEST)]
 
 

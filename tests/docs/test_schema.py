@@ -32,7 +32,7 @@ def schema() -> dict[str, Any]:
 
 
 def list_configurations() -> Iterator[tuple[str, str]]:
-    for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]:
+    for page in [ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *ROOT.glob("tests/docs/examples/*.md")]:
         for block in blocks(page):
             if block.language == "yaml" and block.file not in OF_OTHER_PROGRAMS:
                 is_part = page.name in FRAGMENTS and block.file and "schemas:" not in block.text

@@ -1,6 +1,6 @@
 """Measures in plain Python over rows, with the two rules for measures along time.
 
-Written from `docs/reference/measures.md` alone. It shares nothing with the planner, and reads all rows again for every
+It follows `docs/reference/measures-along-time.md`, shares nothing with the planner, and reads all rows again for every
 number:
 
 - **Look back.** Levels and filters along time decide which cells are shown, never which rows a measure may look back

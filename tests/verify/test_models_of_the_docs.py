@@ -41,7 +41,7 @@ OTHER_CUBES = ("stock.yml", "balances.yml", "python.yml")
 
 def models() -> Iterator[object]:
     """Yield the folder of files, and the model, of every model on a page."""
-    for page in sorted((ROOT / "docs").glob("*/*.md")):
+    for page in sorted([*ROOT.glob("docs/*/*.md"), *ROOT.glob("tests/docs/examples/*.md")]):
         common: dict[str, Any] = {}
         for block in blocks(page) if page.parent.name != "internals" else ():
             if block.language != "yaml" or any(sign in f"\n{block.text}" for sign in ELSEWHERE):
@@ -53,7 +53,7 @@ def models() -> Iterator[object]:
                 text = with_measures(common, yaml.safe_load(text))
             else:
                 continue
-            yield pytest.param(page, block, text, id=f"{page.name}:{block.line}")
+            yield pytest.param(page, block, text, id=f"{page.parent.name}/{page.name}:{block.line}")
 
 
 def with_measures(model: dict[str, Any], measures: dict[str, object]) -> str:

@@ -1,6 +1,9 @@
 """The automatic choice of aggregates: after a query has read rows, the cube builds one for it and for those ahead.
 
 `misses.py` decides for which query, `advisor.py` with which levels, and `build_queue.py` when.
+
+An aggregate gets the levels of its query and further ones up to about 120,000 groups. It stores the measures that
+queries have used, and 32 others.
 """
 
 from __future__ import annotations

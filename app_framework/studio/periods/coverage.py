@@ -1,4 +1,13 @@
-"""The days that the data of a cube covers."""
+"""The days that the data of a cube covers.
+
+The data begins with the first of all rows that the user may see. It ends on the last day on which the measure has a
+value with the filters, so a budget for December does not hide that the sales end in June. A count of 0 is no value, and
+a pause at the end that is shorter than the usual ones is no end. With monthly data, a row of 1 March covers all of
+March.
+
+Stray dates do not stretch the trend of all time. At each end, they are at most 10 rows and 5%, or 0.2% of a large
+table, behind a pause of more than a month that is also three times the long pauses of the other rows.
+"""
 
 from __future__ import annotations
 
