@@ -38,6 +38,11 @@ LATER = (
     "use-documents-over-http.md",
 )
 """Further pages that `make test` leaves out. Other pages start a node with documents, and one whose rows change."""
+IN_CI = (
+    "application.md",
+    "configuration.md",
+)
+"""Pages that start several processes and still run in CI, because they are short and no test has their examples."""
 
 
 def pages() -> list[Path]:
@@ -57,7 +62,7 @@ def marked(page: Path) -> object:
         return pytest.param(page, marks=pytest.mark.processes)
     takes_long = STARTS_CLUSTER.search(text) or len(STARTS_PROCESS.findall(text)) > PROCESSES_MAX or page.name in LATER
     marks = [pytest.mark.processes] if STARTS_PROCESS.search(text) else []
-    return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long else marks)
+    return pytest.param(page, marks=[pytest.mark.acceptance] if takes_long and page.name not in IN_CI else marks)
 
 
 @pytest.mark.filterwarnings("ignore:Only master was saved")  # the tutorial about notebooks announces it
