@@ -402,7 +402,9 @@ class DistributionTestHelper(NetworkFaults):
         """Cause faults that follow from the seed, one at a time, while clients work. Then let the cluster recover.
 
         Some faults come at a random time. Others wait until a node is at a certain line of the application.
-        With ``restore``, it also creates, checks and deletes a database and a keyed table named ``af-chaos``.
+        ``clock`` sets one clock wrong by 90 seconds, nine hours or a year. ``stop`` stops and starts all nodes.
+        ``restore`` gives an old disk to one node, or to all but one, which then stays split off for 30 seconds. With it,
+        chaos also creates, checks and deletes a database and a keyed table named ``af-chaos``.
 
         Args:
             for_: the virtual time with faults.
