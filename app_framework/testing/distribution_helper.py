@@ -403,8 +403,8 @@ class DistributionTestHelper(NetworkFaults):
 
         Some faults come at a random time. Others wait until a node is at a certain line of the application.
         ``clock`` sets one clock wrong by 90 seconds, nine hours or a year. ``stop`` stops and starts all nodes.
-        ``restore`` gives an old disk to one node, or to all but one, which then stays split off for 30 seconds. With it,
-        chaos also creates, checks and deletes a database and a keyed table named ``af-chaos``.
+        ``restore`` gives an old disk to one node, or to all but one, which then stays split off for 30 seconds.
+        With it, chaos also creates, checks and deletes a database and a keyed table named ``af-chaos``.
 
         Args:
             for_: the virtual time with faults.

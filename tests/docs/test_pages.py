@@ -35,7 +35,6 @@ PROCESSES_MAX = 1
 LATER = (
     "coming-from-other-systems.md",
     "connect-your-tools.md",
-    "use-documents-over-http.md",
 )
 """Further pages that `make test` leaves out. Other pages start a node with documents, and one whose rows change."""
 IN_CI = (
