@@ -1,4 +1,9 @@
-"""Retention: decides which backups of an item have expired."""
+"""Retention: decides which backups of an item have expired.
+
+The age of a backup is measured by the backups after it, and a gap in the schedule counts as one interval at most. So
+neither a clock that jumps ahead nor a long outage expires the newest ones. The last backup of a file's id expires only
+after a newer one of that id was read back, or after a user has deleted the database or table.
+"""
 
 from __future__ import annotations
 

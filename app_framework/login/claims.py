@@ -1,4 +1,8 @@
-"""Converts the claims of the identity provider to a user of this application."""
+"""Converts the claims of the identity provider to a user of this application.
+
+An access token is that of a program if it has no `sub`, if `sub` is the client, or if the provider marks it so. A
+top-level group path such as `/employees` also matches `employees`; a nested one matches only its full path.
+"""
 
 from __future__ import annotations
 

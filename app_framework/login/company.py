@@ -1,4 +1,9 @@
-"""Login with the identity provider of a company, for people and for programs."""
+"""Login with the identity provider of a company, for people and for programs.
+
+A login uses the authorization code flow with PKCE (S256), `state` and `nonce`, and must finish within ten minutes in
+the browser that began it. The parameter `iss` must match the issuer (RFC 9207). A logout token with `sid` ends the
+sessions of that login at the provider, and one with only `sub` all sessions of the person.
+"""
 
 from __future__ import annotations
 

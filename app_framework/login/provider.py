@@ -2,6 +2,10 @@
 
 Its addresses and keys are public, so they are cached in a file. A node that starts while the provider is down still
 recognises tokens that are signed with a known key.
+
+The keys are fetched every hour, and for an unknown key at most every 10 s. All endpoints need HTTPS, except on
+loopback. The client secret is sent as `client_secret_basic`, or as `client_secret_post` if that is not offered or is
+refused.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""The checks of the provider's JWTs. Each kind of token has its own, so that none is accepted in place of another."""
+"""The checks of the provider's JWTs. Each kind of token has its own, so that none is accepted in place of another.
+
+Every token needs an RSA, ECDSA or EdDSA signature by a published key, the issuer, the audience, and valid times with 60
+s of clock skew. An ID token needs `sub`, `iat` and the `nonce` of its login. If it has `azp` or several audiences,
+`azp` must be the client. A logout token needs the logout event and `sub` or `sid`, and has no `nonce`. An access token
+is neither of these. Unless it declares its type, a token counts as an ID token if it has `nonce`, `at_hash` or
+`c_hash`, or the client as an audience and no scope.
+"""
 
 from __future__ import annotations
 

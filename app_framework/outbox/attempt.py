@@ -1,4 +1,8 @@
-"""Keeps one attempt within its timeout and the connection budget, also if it runs in a thread."""
+"""Keeps one attempt within its timeout and the connection budget, also if it runs in a thread.
+
+A thread cannot be cancelled, so its late success counts. After ten times the timeout, the attempt fails and its
+connections are cut. Liveness fails when 32 threads are overdue. The wait for a connection does not count as its time.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Takes connections away from work that is out of time, and lets every commit pass the deadline of its request."""
+"""Takes connections away from work that is out of time, and lets every commit pass the deadline of its request.
+
+A statement is cancelled by a cancel request on PostgreSQL, an interrupt on SQLite, and `KILL` over an additional
+connection on MySQL. A commit that has begun is awaited; unless it is the final one, the request then has half a second.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The turn of a transaction or block. Savepoints can only be nested, so its blocks run one after the other."""
+"""The turn of a transaction or block. Savepoints can only be nested, so its blocks run one after the other.
+
+The open block may itself wait for a task whose block waits to begin. The waiting block therefore raises a
+`TransactionError` when the transaction has been idle for `sql.pool-timeout`, or for 10 s before it has used a database.
+"""
 
 from __future__ import annotations
 

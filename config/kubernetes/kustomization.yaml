@@ -1,4 +1,4 @@
-# kubectl apply -k .      docs/how-to/run-on-kubernetes.md has the steps before it
+# kubectl apply -k .      docs/how-to/run-in-containers.md has the steps before it
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [store.yaml, ingress.yaml, network-policy.yaml]      # and pod-monitor.yaml, with the Prometheus Operator

@@ -2,6 +2,9 @@
 
 The values in the consensus store have no history, so the file has to be brought to their state, and no further. The
 replica accepts no changes of other nodes while the store is read. It then writes the transactions that it lacks.
+
+If cluster transactions keep building on changes that have not arrived, they are delayed by up to 10 s each. A replica
+that has not caught up after two minutes fails the backup.
 """
 
 from __future__ import annotations

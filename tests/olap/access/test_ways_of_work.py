@@ -86,7 +86,7 @@ def read_table():
 
 def read_transactions():
     """Return the transaction of each way that a handler can take."""
-    page = REFERENCE.with_name("transactions.md").read_text(encoding="utf-8")
+    page = (REFERENCE.parents[1] / "how-to" / "use-a-relational-database.md").read_text(encoding="utf-8")
     lines = page.split("| transaction | work |\n")[1].split("\n\n")[0]
     rows = [line.replace("`", "").strip("| ").split(" | ") for line in lines.splitlines()[1:]]
     return {way: transaction for transaction, ways in rows for way in ways.split(", ")}
