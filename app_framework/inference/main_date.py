@@ -1,4 +1,8 @@
-"""The main date of an inferred cube. Pages begin with the first date of a cube, unless it declares `trends: false`."""
+"""The main date of an inferred cube. Pages begin with the first date of a cube, unless it declares `trends: false`.
+
+The first rule that applies decides: a date of the main table or its column `year`, a joined date that is named as that
+of its own row, another column of years in the main table, and a date of a joined table whose rows look like events.
+"""
 
 from __future__ import annotations
 

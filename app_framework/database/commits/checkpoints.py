@@ -1,4 +1,8 @@
-"""The schedule of checkpoints. They keep the log of a file short, free removed rows, and compress rows in memory."""
+"""The schedule of checkpoints. They keep the log of a file short, free removed rows, and compress rows in memory.
+
+They do not free DuckDB's records of released buffers, which are outside its memory limit. It purges each of its eight
+queues of them at about 10 MB, so a node that only replaces rows still grows by some tens of megabytes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""A copy that parses only the lines of CSV that the last one did not have. It knows the others by their hashes."""
+"""A copy that parses only the lines of CSV that the last one did not have. It knows the others by their hashes.
+
+This takes the key of each row and up to 16 more bytes of memory. All lines are parsed after a start or a failed poll,
+in placed tables, and without NumPy and pyarrow.
+"""
 
 # ruff: noqa: S608 - names are quoted
 

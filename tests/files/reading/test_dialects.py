@@ -208,7 +208,7 @@ def test_a_table_comes_back_from_every_dialect(reader: FileReader, rows: list[Ro
 
 
 def test_the_page_lists_every_dialect() -> None:
-    page = (ROOT / "docs" / "reference" / "file-formats.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "how-to" / "load-files.md").read_text(encoding="utf-8")
     text = page.partition("## Text files")[2].partition("\n## ")[0]
     assert {*re.findall(r"^\| ([A-Z][^|]*?) +\|", text, re.MULTILINE)} == {*DIALECTS, "Header", "Booleans", "Codes"}
 
