@@ -5,7 +5,8 @@ from __future__ import annotations
 import gc
 import sys
 import weakref
-from typing import TYPE_CHECKING
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Annotated
 
 import pytest
 
@@ -122,3 +123,69 @@ def test_a_constructor_is_read_once_and_again_after_a_patch(monkeypatch: pytest.
             patch.setattr(target, name, value)
             assert start()[1] is other
         assert start()[1] is original
+
+
+class Types:
+    """Names a type for hints."""
+
+    Mail = Mailer
+
+
+class InheritedTypes(Types):
+    """Names it through its base."""
+
+
+TYPES = SimpleNamespace(Mail=Mailer, nested=Types)
+Mail = Mailer
+QuotedMail = Annotated["Mail", "a note"]
+NestedMail = Annotated["QuotedMail", "another note"]
+
+
+@pytest.mark.parametrize(
+    ("hint", "owner"),
+    [
+        ("Types.Mail", Types),
+        ("InheritedTypes.Mail", Types),
+        ("InheritedTypes.Mail", InheritedTypes),
+        ("TYPES.Mail", TYPES),
+        ("TYPES.nested.Mail", Types),
+        ("QuotedMail", sys.modules[__name__]),
+        ("NestedMail", sys.modules[__name__]),
+        ("Mail", None),
+    ],
+)
+def test_a_patch_of_whatever_a_hint_leads_to_ends_with_its_test(
+    monkeypatch: pytest.MonkeyPatch, hint: str, owner: object
+) -> None:
+    class Letter:
+        def __init__(self, mailer: object) -> None:
+            self.mailer = mailer
+
+    def start() -> type:
+        with ContextRunner().sources(Mailer, OtherMailer, Letter).run() as context:
+            return type(context[Letter].mailer)
+
+    Letter.__init__.__annotations__["mailer"] = hint
+    assert start() is start() is Mailer
+    with monkeypatch.context() as patch:
+        if owner is None:
+            patch.setitem(Letter.__init__.__annotations__, "mailer", OtherMailer)
+        else:
+            patch.setattr(owner, "Mail", OtherMailer)
+        assert start() is OtherMailer
+    assert start() is Mailer
+
+
+def test_a_default_that_a_patch_gives_a_constructor_counts(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Letter:
+        def __init__(self, mailer: Mailer, *, other: OtherMailer) -> None:
+            self.mailers = (mailer, other)
+
+    runner = ContextRunner().sources(Letter)
+    runner.fails()
+    runner.fails()
+    mailer, other = Mailer(), OtherMailer()
+    monkeypatch.setattr(Letter.__init__, "__defaults__", (mailer,))
+    monkeypatch.setattr(Letter.__init__, "__kwdefaults__", {"other": other})
+    with runner.run() as context:
+        assert context[Letter].mailers == (mailer, other)
