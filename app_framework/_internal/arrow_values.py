@@ -14,6 +14,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+END_OF_DAY = "24:00:00"
+_TIME = pa.time64("us")
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001 - the engine counts from it with and without a zone
 _DAY_US = 86_400_000_000
 _CYCLE_DAYS = 146_097
@@ -55,6 +57,37 @@ def _replace_infinity(times: pa.Array, storage: pa.DataType, infinite: int, firs
     return numbers.view(times.type)
 
 
+def validate_table(table: pa.Table) -> None:
+    """Check the offsets and texts of a table. The engine has the time 24:00:00, which Arrow alone would refuse.
+
+    Raises:
+        pa.ArrowInvalid: the table is damaged.
+    """
+    table.validate()
+    for column in table.columns:
+        if column.type != _TIME:
+            column.validate(full=True)
+            continue
+        numbers = pa.chunked_array([chunk.view(pa.int64()) for chunk in column.chunks], pa.int64())
+        numbers.validate(full=True)
+        if pc.any(_find_outside(numbers, 0, _DAY_US)).as_py():
+            raise pa.ArrowInvalid("a time is not within a day")
+
+
+def has_end_of_day(column: pa.Array | pa.ChunkedArray) -> bool:
+    """Return whether a column has the time 24:00:00, which pyarrow reads as 00:00 and polars as null."""
+    return bool(column.type == _TIME and pc.max(column.cast(pa.int64())).as_py() == _DAY_US)
+
+
+def list_values(column: pa.Array | pa.ChunkedArray) -> list[Any]:
+    """Return a column as Python values. The time 24:00:00 is a text, as in the rows of the engine."""
+    values: list[Any] = column.to_pylist()
+    if not has_end_of_day(column):
+        return values
+    numbers = column.cast(pa.int64()).to_pylist()
+    return [END_OF_DAY if number == _DAY_US else value for value, number in zip(values, numbers, strict=True)]
+
+
 def write_times(times: pa.Array, find_zone: Callable[[str], tzinfo]) -> pa.Array:
     """Return dates or times as texts in ISO 8601. Those beyond Python's calendar are written as DuckDB writes them.
 
@@ -66,7 +99,7 @@ def write_times(times: pa.Array, find_zone: Callable[[str], tzinfo]) -> pa.Array
     if pa.types.is_date(times.type):
         return _write_within(times, pa.int32(), _FIRST_DAY, _LAST_DAY, _write_far_day)
     if pa.types.is_time(times.type):
-        texts = _write_within(times, pa.int64(), 0, _DAY_US - 1, lambda _: "24:00:00")
+        texts = _write_within(times, pa.int64(), 0, _DAY_US - 1, lambda _: END_OF_DAY)
         return pc.replace_substring(texts, ".000000", "")
     if times.type.tz not in (None, "UTC"):
         distinct = times.view(pa.int64()).dictionary_encode()

@@ -15,6 +15,7 @@ from uuid import UUID
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from app_framework._internal.arrow_values import list_values
 from app_framework._internal.tabular.datatype import DataType
 from app_framework.olap.execution.arrow import arrow_type
 from app_framework.olap.planner.cells import sort_key
@@ -295,7 +296,7 @@ def _first(members: pa.Table, limit: int | None) -> pa.Table:
 
 def _convert_values(column: pa.ChunkedArray | pa.Array, level: PathLevel) -> tuple[object, ...]:
     """Return a column as values of the level's type."""
-    values = column.to_pylist()
+    values = list_values(column)
     if level.type.family == "uuid":
         return tuple(None if value is None else UUID(value) for value in values)
     if level.type.family == "zoned":

@@ -23,6 +23,7 @@ from uuid import UUID
 
 import pyarrow as pa
 
+from app_framework._internal.arrow_values import validate_table
 from app_framework._internal.result_warnings import LeftOut
 from app_framework.database.versions.branches import MASTER
 from app_framework.errors import FrameworkError, UserError
@@ -425,7 +426,7 @@ def _table(data: memoryview) -> pa.Table:
     """Return the table of a stream, after checking its offsets and texts, because another node sent them."""
     with pa.ipc.open_stream(pa.py_buffer(data)) as reader:
         table = reader.read_all()
-    table.validate(full=True)
+    validate_table(table)
     return table
 
 

@@ -13,6 +13,7 @@ from uuid import UUID
 
 import pyarrow as pa
 
+from app_framework._internal.arrow_values import list_values
 from app_framework._internal.tabular.datatype import DataType
 from app_framework.database.errors import NoSuchBranchError, VersionGoneError
 from app_framework.database.versions.branches import MASTER
@@ -144,7 +145,7 @@ class TreeShape:
 
 def read_members(column: pa.Array | pa.ChunkedArray, kind: DataType) -> list[object]:
     """Return a received column as the members of a level."""
-    members: list[object] = column.to_pylist()
+    members: list[object] = list_values(column)
     return [member and UUID(str(member)) for member in members] if kind.family == "uuid" else members
 
 

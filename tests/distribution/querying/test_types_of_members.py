@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, time, timedelta, timezone
 from decimal import Decimal
 from math import inf, nan
+from pathlib import Path
 from typing import Any
 
+import duckdb
 import pytest
 
 from app_framework.testing import DistributionTestHelper, JoinRefusedError
@@ -40,6 +42,35 @@ def test_each_member_is_asked_of_who_holds_it(distribution: DistributionTestHelp
         for kept in (member, [member], {"not": [member]}, {"path": [[member]]}):
             where = {"key.key" if isinstance(kept, dict) and "path" in kept else "key": kept}
             assert world.query(measures=["count"], where=where) == oracle.query(measures=["count"], where=where)
+
+
+@pytest.mark.parametrize("distributing", ["node", "clock"])
+def test_the_end_of_the_day_is_a_member_and_not_midnight(
+    distribution: DistributionTestHelper, tmp_path: Path, distributing: str
+) -> None:
+    """DuckDB and PostgreSQL have the time 24:00:00. Python lacks it, and Arrow calls it invalid."""
+    for node, clocks in (("a", "'24:00', '10:00'"), ("b", "'00:00', NULL")):
+        file = tmp_path / f"{node}.parquet"
+        with duckdb.connect() as connection:
+            rows = f"SELECT '{node}' AS node, unnest([{clocks}])::TIME AS clock, range AS id FROM range(1100)"
+            connection.execute(f"COPY ({rows}) TO '{file}'")
+        model = f"""
+            database.tables.facts.source.parquet: {file}
+            schemas.Shop:
+              base: facts
+              cubes:
+                facts:
+                  dimensions: {{Node: [node], Clock: [clock], Id: [id]}}
+                  measures: {{count: {{count: "*"}}, last: {{max: clock}}}}
+        """
+        distribution.data_node(node, yaml=model, cube="facts", application="app")
+    world = distribution.query_node("world", applications={"app": [distributing]})
+    clocks = [time(0), time(10), "24:00:00", None]
+    assert [*world.query(["count", "last"], ["clock"]).rows] == [(clock, 1100, clock) for clock in clocks]
+    assert Counter(row[0] for row in world.query(["count"], ["clock", "id"]).rows) == dict.fromkeys(clocks, 1100)
+    assert Counter(row[0] for row in world.drillthrough(columns=["clock"]).rows) == dict.fromkeys(clocks, 1100)
+    for kept, count in (("00:00", 1), ({"from": "10:00"}, 2), ({"to": "23:59:59.999999"}, 2), ({"not": ["00:00"]}, 3)):
+        assert world.query(["count"], where={"clock": kept}).value == count * 1100
 
 
 def test_a_member_that_is_not_a_number_is_counted_once(distribution: DistributionTestHelper) -> None:
