@@ -57,8 +57,12 @@ def to_arrow(columns: Sequence[tuple[str, str]], cells: Sequence[Any], metadata:
 
     Raises:
         MissingLibraryError: if pyarrow is not installed.
+        ValueError: if a column has the time 24:00:00.
     """
     arrow = _import_library("pyarrow", "Arrow tables")
+    for (name, kind), values in zip(columns, cells, strict=True):
+        if kind == "time":
+            _refuse_end_of_day(name, values)
     fields = [arrow.field(name, _choose_arrow_type(arrow, kind)) for name, kind in columns]
     arrays = [
         arrow.array(_read_times(kind, values), field.type) if isinstance(values, list) else values
@@ -289,6 +293,13 @@ def _choose_arrow_type(arrow: Any, kind: str) -> Any:
     if kind.startswith("timestamp["):
         return arrow.timestamp("us", kind.removeprefix("timestamp[").removesuffix("]"))
     return arrow.type_for_alias(_ARROW_NAMES.get(kind, kind))
+
+
+def _refuse_end_of_day(name: str, times: Any) -> None:
+    from app_framework._internal.arrow_values import END_OF_DAY, has_end_of_day
+
+    if END_OF_DAY in times if isinstance(times, list) else has_end_of_day(times):
+        raise ValueError(f"{name!r} has the time {END_OF_DAY}, which Arrow and data frames cannot hold; use `rows`")
 
 
 def _read_times(kind: str, values: list[Any]) -> list[Any]:

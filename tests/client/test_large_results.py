@@ -202,6 +202,16 @@ def test_times_beyond_the_calendar_of_python_stay_texts(node: Node) -> None:
     assert node.client.cubes["facts"].query(**query).rows == rows
 
 
+@pytest.mark.parametrize("limit", [100, ROWS])
+@pytest.mark.parametrize("method", ["to_arrow", "to_pandas", "to_polars"])
+def test_frames_refuse_the_end_of_the_day_and_name_its_column(node: Node, method: str, limit: int) -> None:
+    """Arrow's times end before 24:00, which pyarrow reads as 00:00 and polars as null."""
+    cell = {"columns": ["clock", "far_clock"], "order": "id", "limit": limit}
+    for rows in node.read_everywhere("drillthrough", "facts", cell):
+        with pytest.raises(ValueError, match="'far_clock' has the time 24:00:00"):
+            getattr(rows, method)()
+
+
 def test_indexes_and_pivot_tables_are_those_of_json(node: Node) -> None:
     query = {"measures": ["sum_amount"], "levels": ["id", "flag"]}
     expected = Answer.of_json(node.post("/cubes/facts/query", query).content)
