@@ -40,6 +40,9 @@ LATER = (
 IN_CI = (
     "application.md",
     "configuration.md",
+    "log-in.md",
+    "use-a-relational-database.md",
+    "write-routes.md",
 )
 """Pages that start several processes and still run in CI, because they are short and no test has their examples."""
 
