@@ -39,6 +39,7 @@ LATER = (
 """Further pages that `make test` leaves out. Other pages start a node with documents, and one whose rows change."""
 IN_CI = (
     "application.md",
+    "change-a-model.md",
     "configuration.md",
     "log-in.md",
     "use-a-relational-database.md",
