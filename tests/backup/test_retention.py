@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import random
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -57,6 +59,67 @@ def test_no_clock_expires_a_backup_early_or_keeps_it_for_ever(seed: int) -> None
         assert set(made[-13:]) <= set(labels)
         assert {each.base for each in labels} <= {"", *(each.id for each in labels)}
     assert labels == made[-14:]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("period", ["daily", "weekly", "monthly"])
+@pytest.mark.parametrize(("zone", "midnight"), [("Asia/Tokyo", "05-31T15"), ("America/New_York", "06-01T04")])
+def test_days_weeks_and_months_begin_at_midnight_in_the_zone(period: str, zone: str, midnight: str) -> None:
+    """The first of June is a Monday."""
+    labels: list[Label] = []
+    retention = Retention(HOUR, **{period: 60 * DAY}, zone=ZoneInfo(zone))
+    for hour in range(21):
+        add(labels, datetime(2026, 5, 31, 12, tzinfo=UTC) + hour * HOUR, retention, HOUR)
+    assert [label.id[5:13] for label in labels] == ["05-31T12", midnight, "06-01T07", "06-01T08"]
+
+
+def make_labels(*offsets: timedelta) -> list[Label]:
+    return [Label(f"{(START + offset).strftime(TIME)[:-3]}Z-full") for offset in offsets]
+
+
+def list_retained(retention: Retention, labels: list[Label]) -> list[int]:
+    """Return the places of the backups that remain under an hourly schedule."""
+    expired = retention.find_expired(labels, lambda moment: moment + HOUR)
+    return [place for place, label in enumerate(labels) if label not in expired]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("hours", "retained"),
+    [
+        ([0, 1, 2, 3, 4, 5], [2, 3, 4, 5]),
+        ([0, 1, 2, 3, 9000], [0, 1, 2, 3, 4]),
+        ([0, 1, 2, 3, 4, 5, 1.5], [0, 1, 2, 3, 4, 5, 6]),
+    ],
+    ids=["steady", "outage", "clock set back"],
+)
+def test_every_time_within_keep_can_be_restored(hours: list[float], retained: list[int]) -> None:
+    labels = make_labels(*(hour * HOUR for hour in hours))
+    assert list_retained(Retention(3 * HOUR), labels) == retained
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("period", "spacing"), [("daily", DAY), ("weekly", 7 * DAY), ("monthly", 31 * DAY)])
+def test_a_long_gap_ages_thinned_out_backups_by_two_of_their_intervals(period: str, spacing: timedelta) -> None:
+    before = (number * spacing for number in range(6))
+    after = (1000 * DAY + hour * HOUR for hour in range(4))
+    retention = Retention(2 * HOUR, **{period: 4 * spacing + 4 * HOUR})
+    assert list_retained(retention, make_labels(*before, *after)) == [3, 4, 5, 6, 7, 8, 9]
+
+
+@pytest.mark.promise
+def test_a_gap_among_monthly_backups_is_not_measured_by_the_daily_ones() -> None:
+    labels = make_labels(*(day * DAY for day in (0, 31, 62, 93, 94, 95, 96)), 96 * DAY + HOUR)
+    assert list_retained(Retention(HOUR, daily=2 * DAY, monthly=70 * DAY), labels) == [1, 2, 3, 5, 6, 7]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("knows_base", "retained"), [(True, [0, 2, 3, 4]), (False, [1, 2, 3, 4])])
+def test_a_damaged_backup_retains_its_base_or_else_the_one_before(knows_base: bool, retained: list[int]) -> None:
+    labels = make_labels(*(hour * HOUR for hour in range(5)))
+    labels[2] = replace(labels[2], is_damaged=True, base=labels[0].id if knows_base else "")
+    labels[3] = replace(labels[3], base=labels[2].id)
+    assert list_retained(Retention(HOUR), labels) == retained
 
 
 @pytest.fixture

@@ -1,9 +1,14 @@
 """The data of any component takes part in backups, through the public `BackupSource`."""
 
+from datetime import timedelta
+from zoneinfo import ZoneInfo
+
 import pytest
 from click.testing import CliRunner
 
 from app_framework.backup import BackupContent, BackupSource
+from app_framework.backup.retention import Retention
+from app_framework.backup.schedule import BackupSchedule
 from app_framework.cli.program import program
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.testing import ContextRunner
@@ -81,3 +86,11 @@ def test_the_analytic_database_needs_no_documents(tmp_path):
     with runner.properties({"server.port": 0, "database.tables.t.columns.x": "bigint"}).run() as node:
         assert call("backup", node, "--to", tmp_path).exit_code == 0
         assert "can be restored, 1 tables, 0 rows" in call("backup", node, "check", tmp_path).output
+
+
+@pytest.mark.promise
+def test_the_schedule_retains_backups_by_the_configured_periods_and_zone(tmp_path):
+    periods = {"keep": "1d", "keep-daily": "2d", "keep-weekly": "3d", "keep-monthly": "4d"}
+    settings = {"server.enabled": False, "backup": {"to": str(tmp_path), "zone": "Asia/Tokyo", **periods}}
+    with WEB.sources(Journals()).properties(settings).run() as node:
+        assert node[BackupSchedule]._retention == Retention(*map(timedelta, (1, 2, 3, 4)), ZoneInfo("Asia/Tokyo"))

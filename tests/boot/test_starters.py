@@ -91,6 +91,16 @@ def test_auto_configurations_come_by_id_then_order_then_before_and_after() -> No
     assert ids(AlphaAutoConfiguration, BetaAutoConfiguration, GammaAutoConfiguration) == ["beta", "gamma", "alpha"]
 
 
+@pytest.mark.promise
+def test_auto_configurations_that_after_names_are_sorted_by_order() -> None:
+    @auto_configuration(after=["beta", "gamma", "omega"], order=-5)
+    class DeltaAutoConfiguration:
+        """Would be the first by its number."""
+
+    classes = BetaAutoConfiguration, DeltaAutoConfiguration, GammaAutoConfiguration, OmegaAutoConfiguration
+    assert ids(*classes) == ["omega", "beta", "gamma", "delta"]
+
+
 def test_wishes_that_contradict_each_other_are_drawn() -> None:
     """The cycle is shown with its ids."""
 

@@ -119,6 +119,18 @@ def test_a_model_with_errors_changes_nothing_and_reports_all_of_them(manager: Ma
     assert dict(manager.cubes) == before
 
 
+@pytest.mark.promise
+def test_replacing_and_removing_cubes_keeps_the_configured_catalogs(manager: Manager) -> None:
+    def list_catalogs() -> dict[str, list[str]]:
+        return {name: list(catalog.cubes) for name, catalog in manager.catalogs.items()}
+
+    change(lambda: manager.apply(SCHEMAS, {"Front": {"cubes": ["shop"]}, "All": {"cubes": "all"}}))
+    change(lambda: manager.replace(*(definition(name, {"n": {"sum": "n"}}) for name in ("shop", "added"))))
+    assert list_catalogs() == {"Front": ["shop"], "All": ["shop", "other", "coded", "added"]}
+    change(lambda: manager.remove("other"))
+    assert list_catalogs() == {"Front": ["shop"], "All": ["shop", "coded", "added"]}
+
+
 def test_a_configuration_is_applied_beside_what_code_has_added(manager: Manager) -> None:
     """It decides about the cubes that it names; those of code stay."""
     change(

@@ -188,3 +188,13 @@ def test_remembered_requirements_follow_a_change_of_the_sources():
     behind["orders"] = ["Pay"]
     assert rules.needs("POST", "/cubes/sales/query") is ADMIN
     assert sources.find("document database", "sales") == {"Pay"}
+
+
+@pytest.mark.parametrize("wildcard", ["/cubes/** anyone", "/cubes/*/** anyone", "/** anyone for=node"])
+@pytest.mark.parametrize("route", ["POST /cubes/world/query", "GET /cubes/world", "WEBSOCKET /cubes/world/stream"])
+def test_a_wildcard_for_anyone_opens_no_query_cube_over_a_protected_data_cube(wildcard, route):
+    given = AccessRules(read_rules("/cubes/pay/** admin groups=hr", wildcard))
+    for parts, needs, groups in [(["sales", "pay"], ADMIN, {"hr"}), (["sales"], ANYONE, set())]:
+        rules = NodeRules(given.with_parts({"world": parts}.get), lambda _: True)
+        assert rules.needs(*route.split()) is needs
+        assert rules.missing_groups([], *route.split()) == groups

@@ -139,6 +139,16 @@ def test_what_is_held_goes_on_where_it_was(distribution: DistributionTestHelper,
     assert running.result().value == 30
 
 
+@pytest.mark.promise
+def test_healed_faults_do_not_return_with_the_next_fault_or_node(distribution: DistributionTestHelper) -> None:
+    a = distribution.data_node("a", {"sales": NORTH})
+    distribution.drop(a)
+    distribution.hold(a)
+    distribution.heal()
+    distribution.delay(a, 0.001)
+    assert distribution.query_node("world", REGIONS).query(["count"]).value == 3
+
+
 def test_healing_ends_what_is_held_between_two_nodes(
     distribution: DistributionTestHelper, a: DataNode, world: QueryNode
 ) -> None:

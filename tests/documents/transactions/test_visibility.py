@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import pytest
@@ -152,3 +153,15 @@ async def test_a_hold_ends_although_no_request_waits_for_it(nodes: Nodes) -> Non
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(transactions.execute("Bank", [], set_balances(x=1)), 1)
             await asyncio.wait_for(transactions.execute("Bank", [], set_balances(x=2)), 2)
+
+
+@pytest.mark.promise
+@virtually
+async def test_the_hold_of_each_dead_backup_ends(nodes: Nodes) -> None:
+    async with nodes.node("a") as a, following(a) as transactions, AsyncExitStack() as never_released:
+        await open_bank(a)
+        await transactions.execute("Bank", [], set_balances(x=0))
+        for balance in (1, 2, 3):
+            await never_released.enter_async_context(hold_transactions(a.store, a.record("Bank").id))
+            await asyncio.sleep(HOLD_S + 1)
+            await asyncio.wait_for(transactions.execute("Bank", [], set_balances(x=balance)), 1)

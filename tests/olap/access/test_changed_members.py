@@ -192,3 +192,19 @@ def test_a_result_stays_valid_only_while_the_rows_of_its_reader_are_the_same(cub
 
     assert [is_valid(first), is_valid(second), is_valid(cube)] == [False, True, False]
     assert not is_valid(second, CubeQuery(["n"], branch="plan"))
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("table", "row"),
+    [("orders", {"customer": 2}), ("customers", {"account": 2}), ("accounts", {"tenant": "b"})],
+    ids=["fact", "customer", "account"],
+)
+def test_a_fact_that_moves_to_another_tenant_is_a_change_for_both(cube, table, row):
+    accounts = [{"id": 1, "tenant": "a"}, {"id": 2, "tenant": "b"}]
+    customers = [{"id": 1, "account": 1}, {"id": 2, "account": 2}]
+    cube.database.commit([Insert("accounts", accounts), Insert("customers", customers)])
+    start = put(cube, "orders", id=1, customer=1)
+    readers = [restrict(cube, {"tenant": tenant}) for tenant in "abc"]
+    moved = put(cube, table, id=1, **row)
+    assert find_last_changes(*readers) == [moved, moved, start]
