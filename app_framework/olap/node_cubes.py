@@ -78,11 +78,11 @@ class NodeAsyncCubes(AsyncCubes):
 class NodeCubes(Cubes):
     """The cubes of this node for ordinary functions."""
 
-    access: NodeCubeAccess
+    _access: NodeCubeAccess
 
     def seen_by(self, principal: Principal | None) -> Self:
         """Return the cubes under the rules for a user. Handlers of requests receive these."""
-        return type(self)(self.access.restrict(principal))
+        return type(self)(self._access.restrict(principal))
 
 
 class NodeCubeAccess(CubeAccess):
