@@ -163,6 +163,20 @@ def test_check_uses_the_application_of_the_main_module(af: Af, folder: Path) -> 
 
 
 @pytest.mark.slow
+def test_check_demands_a_required_key_whose_whole_section_is_absent(af: Af, folder: Path) -> None:
+    (folder / "main.py").write_text(
+        "from app_framework import Application, ConfigProperties, component\n"
+        "class Bank(ConfigProperties, prefix='bank'):\n    key: str\n"
+        "@component\nclass Payments:\n    def __init__(self, bank: Bank): ...\n"
+        "app = Application(sources=[Payments])\n"
+    )
+    assert af("config", "check", "--bank.key=abc").exit_code == 0
+    refused = af("config", "check")
+    assert refused.exit_code == 1
+    assert "bank.key must be set" in refused.stderr
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("code", "exit_code", "said"), [("", 0, "has no Application"), ("1 / 0", 1, "ZeroDivision")])
 def test_check_reports_a_main_module_that_gives_no_application(
     af: Af, folder: Path, code: str, exit_code: int, said: str
