@@ -89,7 +89,7 @@ def list_retained(retention: Retention, labels: list[Label]) -> list[int]:
     [
         ([0, 1, 2, 3, 4, 5], [2, 3, 4, 5]),
         ([0, 1, 2, 3, 9000], [0, 1, 2, 3, 4]),
-        ([0, 1, 2, 3, 4, 5, 1.5], [0, 1, 2, 3, 4, 5, 6]),
+        ([0, 1, 2, 3, 4, 5, 6, 7, 0.5], [0, 1, 2, 3, 4, 5, 6, 7, 8]),
     ],
     ids=["steady", "outage", "clock set back"],
 )
