@@ -201,7 +201,7 @@ def test_the_drillthrough_of_another_node_lacks_what_either_side_hides(cube):
 def test_a_deletion_is_filtered_only_by_columns_that_its_user_can_read(cube, role, groups, closed_paths, allowed):
     """Its number of rows would reveal the others."""
     hiding = CubeRule("sales", frozenset({"sales"}), hide=frozenset({"spent"}))
-    whole = SimpleNamespace(cubes=["sales"], _rules=CubeRules([hiding, CubeRule("sales", frozenset({"finance"}))]))
+    whole = SimpleNamespace(cubes=["sales"], rules=CubeRules([hiding, CubeRule("sales", frozenset({"finance"}))]))
     vars(whole).update(sources=(), find_local=lambda _: cube, tables_behind=lambda _: ["sales"])
     managers = [SimpleNamespace(unrestricted=lambda: whole)]
 
@@ -249,7 +249,7 @@ def test_a_component_finds_only_the_cubes_of_its_caller(cube):
 def test_a_cube_of_other_nodes_with_hidden_names_shows_no_column_to_a_deletion(hide, is_allowed):
     rules = CubeRules([CubeRule("world", frozenset({"*"}), hide=frozenset(hide))])
     source = SimpleNamespace(list_used_columns=lambda *_: ["cost"])
-    whole = SimpleNamespace(cubes=["world"], _rules=rules, sources=[source], find_local=lambda _: None)
+    whole = SimpleNamespace(cubes=["world"], rules=rules, sources=[source], find_local=lambda _: None)
     managers = [SimpleNamespace(unrestricted=lambda: whole)]
     with nullcontext() if is_allowed else pytest.raises(WriteRefusedError, match="'cost'"):
         check_deletion(managers, Principal.of("ana", ["writer"]), lambda method, _: method != "GET", "sales", ["cost"])

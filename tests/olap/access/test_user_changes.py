@@ -25,7 +25,7 @@ def test_a_component_changes_neither_restricted_rows_nor_a_protected_branch():
     rules = CubeRules(
         [CubeRule("sales", frozenset({"sales"}), {"region": "EU"}), CubeRule("sales", frozenset({"finance"}))]
     )
-    whole = SimpleNamespace(_rules=rules, tables_behind=lambda cube: ["orders"])
+    whole = SimpleNamespace(rules=rules, tables_behind=lambda cube: ["orders"])
     access_rules = AccessRules([AccessRule("/database/branches/budget/**", Role.ADMIN)])
     manager = SimpleNamespace(unrestricted=lambda: whole, access_rules=access_rules)
     check_user_change(manager, ANA, DataChange("insert", "master", ["notes"]))
