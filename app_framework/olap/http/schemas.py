@@ -95,6 +95,12 @@ Drillthrough = _build_body_model(
     any=list[Filters],
     order=list[Sort],
 )
+Drillthrough = create_model(
+    "Drillthrough",
+    __base__=Drillthrough,
+    __doc__=Drillthrough.__doc__,
+    measure=(str | None, Field(None, description="Only the rows that pass the filters of this measure.")),
+)
 ProvenQuery = create_model(
     "ProvenQuery",
     __base__=CubeQuery,

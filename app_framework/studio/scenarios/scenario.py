@@ -19,7 +19,6 @@ from app_framework.errors import UserError
 from app_framework.olap import Manager
 from app_framework.security.changes import DataChange
 from app_framework.studio.scenarios.edits import Edit, plan_commit, refuse_stale
-from app_framework.studio.scenarios.measure_rows import narrow_cell
 from app_framework.studio.scenarios.percentage import ScaledRows, scale_column
 from app_framework.studio.scenarios.review import PAGE_ROWS, RowChange, describe_changes, list_changes
 from app_framework.studio.scenarios.rows import TextRow, count_equal, read_texts, write_rows
@@ -34,7 +33,7 @@ SCALED_MAX = 100_000
 """The most rows that one percentage changes."""
 
 Cell = Mapping[str, object]
-"""The fields of a drillthrough that select its rows, and the `measure` whose own filters apply too."""
+"""The fields of a drillthrough that select its rows, and its `cube`."""
 
 
 class Scenario:
@@ -171,9 +170,7 @@ class Scenario:
         if not isinstance(cube, str) or cube not in table.facts_of:
             raise WriteRefusedError(f"The cells of this cube do not count the rows of table {schema.name!r}.")
         self._access.check("POST", f"/cubes/{cube}/drillthrough")
-        selection = {name: value for name, value in cell.items() if name not in ("cube", "measure")}
-        if isinstance(measure := cell.get("measure"), str) and (part := self._manager.find_local(cube)):
-            selection = narrow_cell(part.model, measure, selection)
+        selection = {name: value for name, value in cell.items() if name != "cube"}
         drillthrough = self._manager.read_drillthrough(
             cube, {**selection, "branch": self._name, "limit": limit, "offset": 0}
         )

@@ -171,10 +171,15 @@ def test_the_parts_of_a_cube_have_scenarios(tmp_path):
         ({"measure": "bread_tax"}, 251),
         ({"measure": "bread_share"}, 253),
         ({"measure": "rate"}, 253),
+        ({"measure": "own", "define": {"own": {"formula": "2 * bread_tax"}}}, 251),
+        ({"measure": "own", "define": {"own": {"formula": "bread - sum(units)"}}}, 253),
+        ({"measure": "own", "define": {"own": {"filter": "bread", "where": {"city": "Graz"}}}}, 1),
     ],
 )
 def test_the_rows_of_a_number_are_those_that_its_measure_counts(http, cell, count):
     response = Plan(http, "sales").send("rows", cell={"cube": "sales", **cell}, limit=1)
+    assert response.json().get("count") == count, response.text
+    response = http.post("/cubes/sales/drillthrough", json={**cell, "limit": 1})
     assert response.json().get("count") == count, response.text
 
 

@@ -16,10 +16,13 @@ await loadStyles("drill/dialogs.css");
 const ROWS_SHOWN = 200;
 const ROWS_SAVED = 100_000;
 
+// The node adds the filters of the measure, which may be a formula of the page.
+const requestOfCube = (cell) => ({ ...cell.request({ values: [cell.measure.name] }), measure: cell.measure.name });
+
 // Returns the request for the rows of a cell in a part of its cube. The part may have other last days, and lack the finest date.
 const requestOfPart = async (cell) => {
   const { cube, layout, measure } = cell;
-  const query = cell.request();
+  const query = requestOfCube(cell);
   if (!layout.period?.range) return query;
   const { days } = await askForPlan(cube, { ...layout, period: { ...layout.period, compare: undefined } });
   const [filtered] = Object.keys(filterOf(cube, layout.period, layout.where));
@@ -30,7 +33,7 @@ const requestOfPart = async (cell) => {
 };
 
 // Returns the request for the rows of a `Cell` in its cube, or in a part of it.
-export const requestRows = async (cell, name) => (name === cell.cube.name ? cell.request() : requestOfPart(cell));
+export const requestRows = async (cell, name) => (name === cell.cube.name ? requestOfCube(cell) : requestOfPart(cell));
 
 // Shows the rows of a `Cell`. `name` is its cube, or the part of that cube which has them.
 export const showRows = async ({ title, source }, name) => {
