@@ -176,7 +176,7 @@ def check_layout(js: Evaluate, copy: DuckDBPyConnection, client: httpx.Client, l
         is_absent = oracle.find_column() != oracle.wanted or oracle.measure != layout["sort"]["by"]
         assert ("there are no numbers" in found["note"]) == is_absent
     if isinstance(found["link"], str):
-        assert BRANCH in layout["rows"], found["link"]
+        assert BRANCH in layout["rows"] + layout["columns"], found["link"]
         return
     response = client.post("/cubes/sales/query", json=found["link"])
     assert response.is_success, response.text
@@ -211,3 +211,62 @@ def test_rows_that_a_scenario_leaves_alone_are_ranked_by_their_own_number(
     layout = {"rows": ["item"], "columns": [BRANCH], "values": ["amount", difference], "top": 3, "sort": sort}
     best = copy.sql("SELECT item FROM sales WHERE \"@branch\" = 'lean' GROUP BY 1 ORDER BY sum(amount) DESC LIMIT 3")
     assert js(TOP, layout=layout)["paths"] == [[*row] for row in best.fetchall()]
+
+
+def read_link(url: str, link: Mapping[str, Any], depth: int) -> set[tuple[object, ...]]:
+    response = httpx.post(f"{url}/cubes/sales/query", json=link, timeout=60)
+    assert response.is_success, response.text
+    return {tuple(row[:depth]) for row in response.json()["rows"]}
+
+
+def sort_by(value: str | None, *at: object, descending: bool = True) -> dict[str, object]:
+    return {"sort": {"by": value, "at": at, "descending": descending}}
+
+
+@pytest.mark.parametrize(
+    "layout",
+    [
+        {"columns": ["channel"]},
+        {"columns": ["year", "month"], **sort_by("amount", 2026)},
+        {"columns": ["channel"], **sort_by(None)},
+        {"columns": ["channel"], "values": ["amount~total"], **sort_by("amount~total", "web")},
+        {"columns": ["channel"], "rows": ["shop", "item"], **sort_by("amount", "fair"), "top": 4},
+        {"rows": ["item", "shop"]},
+        {"rows": ["item", "shop"], "having": {"amount": {"above": 20_000}}},
+        {"rows": ["shop", "item"], "opened": [[], ["east"]]},
+        {"rows": ["item", "shop"], "depth": 1, "columns": ["channel"]},
+    ],
+    ids=str,
+)
+def test_a_data_link_ranks_the_rows_that_it_finds_later(js: Evaluate, url: str, layout: dict[str, Any]) -> None:
+    layout = {"rows": ["item"], "values": ["amount"], "top": 2, **sort_by("amount"), **layout}
+    depth = layout.get("depth", len(layout["rows"]))
+    earlier = js(TOP, layout=layout | {"branch": "lean"})
+    later = js(TOP, layout=layout)
+    assert earlier["paths"] != later["paths"]
+    shown = {tuple(path) for path in later["paths"] if len(path) == depth}
+    assert read_link(url, earlier["link"] | {"branch": "master"}, depth) == shown
+
+
+@pytest.mark.parametrize("columns", [[], ["channel"]])
+def test_a_data_link_stays_a_top_list_when_more_members_come(js: Evaluate, url: str, columns: list[str]) -> None:
+    layout = {"rows": ["item"], "columns": columns, "values": ["amount"], "top": 11, "branch": "lean"}
+    found = js(TOP, layout=layout | sort_by("amount"))
+    assert len(found["paths"]) == 10
+    assert len(read_link(url, found["link"] | {"branch": "master"}, 1)) == 11
+
+
+@pytest.mark.parametrize(
+    ("layout", "cause"),
+    [
+        ({"columns": [BRANCH]}, "another branch"),
+        ({"rows": ["item", BRANCH], "top": 3}, "another branch"),
+        ({"rows": ["month", "year"], "columns": ["shop"]}, "year before month"),
+        ({"columns": ["channel"], "having": {"amount": {"above": 1}}}, "filter by amount"),
+        ({"period": {"range": "this year", "compare": "previous"}, **sort_by("amount~delta:previous")}, "comparison"),
+    ],
+)
+def test_a_top_list_that_no_query_can_rank_has_no_data_link(js: Evaluate, layout: dict[str, Any], cause: str) -> None:
+    link = js(TOP, layout={"rows": ["item"], "values": ["amount"], "top": 2, **sort_by("amount"), **layout})["link"]
+    assert isinstance(link, str)
+    assert cause in link

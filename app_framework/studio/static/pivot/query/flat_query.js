@@ -2,10 +2,8 @@
 import { BRANCH } from "../model/branches.js";
 import { measuresOf, versusBranchOf, versusOf } from "../model/derived.js";
 import { withAll, withHaving } from "./queries.js";
+import { keepTopRows } from "./ranked_rows.js";
 import { sharedBy } from "./scope.js";
-
-const GROUPS_MAX = 30; // of which a link names the rows
-const NAMED_ROWS = "rows here 0"; // the measure by which it does so
 
 // Returns one query with all cells of a layout, for files and addresses. It has no numbers of an earlier period.
 export const wholeQuery = (layout, cube) => {
@@ -60,24 +58,14 @@ export const rowsQuery = (shownLayout, cube, shown) => {
   const isRepeatable = isRankedByNode(layout, cube.fields);
   // A slicing level leaves no totals to order groups by.
   if (measure !== undefined && !totals && isRepeatable) query.order = [...rows.slice(0, -1).map((by) => ({ by, descending: false })), { by: measure, descending: sort.descending }];
-  const cut = shown.filter(({ isMore }) => isMore).map(({ row }) => row.depth);
-  if (!cut.length) return query;
+  if (top === null || !rows.length) return query;
   // The node applies a limit within each branch.
-  if (rows.includes(BRANCH) && (cut.includes(rows.indexOf(BRANCH)) || !isRepeatable || layout.opened.length || cut.some((each) => each < rows.length - 1))) throw new Error("A link cannot have these top rows of each branch. Move Branch to the columns, or show all rows.");
-  if (isRepeatable && rows.length === 1) return { ...query, limit: top };
-  if (isRepeatable && !layout.opened.length && cut.every((each) => each === rows.length - 1)) return { ...query, top: { count: top, per: rows.slice(0, -1) } };
-  // The node cannot find these rows again, so the query names them. A filter would change their shares of the total.
-  const groups = new Map();
-  for (const { row } of shown.filter(({ row: each, isMore }) => !isMore && each.depth === rows.length)) groups.set(row.parent, [...(groups.get(row.parent) ?? []), row.member]);
-  if (groups.size > GROUPS_MAX) throw new Error(`A link can have the first rows of ${GROUPS_MAX} groups. Show all rows, or remove a level.`);
-  const define = { ...query.define, "rows here": { count: "*" } };
-  const kept = [...groups].map(([parent, members], at) => {
-    define[`rows here ${at + 1}`] = { filter: "rows here", where: { ...Object.fromEntries(parent.path.map((member, level) => [rows[level], member])), [rows.at(-1)]: members } };
-    return `"rows here ${at + 1}"`;
-  });
-  define[NAMED_ROWS] = { formula: kept.join(" + ") };
-  return { ...query, define, having: { ...query.having, [NAMED_ROWS]: { above: 0 } } };
+  if (shown.some(({ isMore, row }) => isMore && rows[row.depth] === BRANCH)) throw new Error("A link cannot have only the top branches. Filter the branches, or show all rows.");
+  // A level that has few members now may get more, so each one is cut. Only the innermost can be cut without ranks.
+  const isOpened = (depth) => layout.opened.some(({ length }) => length === depth);
+  const last = rows.length - 1;
+  const cutsLast = isRepeatable && !isOpened(last) && rows[last] !== BRANCH;
+  const depths = [...rows.keys()].filter((depth) => rows[depth] !== BRANCH && !(depth === 0 && isOpened(0)) && !(depth === last && cutsLast));
+  const limit = last ? { top: { count: top, per: rows.slice(0, -1) } } : { limit: top };
+  return { ...keepTopRows(query, layout, cube, depths), ...(cutsLast ? limit : {}) };
 };
-
-// Whether a query of `rowsQuery` names the rows of a top list, instead of ranking them.
-export const namesRows = (query) => Object.hasOwn(query.having ?? {}, NAMED_ROWS);

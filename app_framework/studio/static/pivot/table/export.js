@@ -139,8 +139,10 @@ export const proofOf = async (cell) => {
 };
 
 // Returns the address of the rows of the table, which can be opened without this page.
-export const addressOf = (cube, { layout, rows }, format) => {
+export const makeDataLink = async (cube, { layout, rows }, format) => {
   const query = rowsQuery(layout, cube, rows);
+  // Only the node knows whether it can rank by these measures and levels.
+  if (layout.top !== null && query.having) await post(cube, "query", { ...query, limit: 0 });
   // A list whose names would be misread is written as JSON.
   const isPlain = (name) => !/,|^[-[\s]|\s$/.test(name);
   const list = (names) => (names?.every(isPlain) ? names.join(",") : JSON.stringify(names));

@@ -3,8 +3,7 @@ import { copyText, one, openMenu } from "../dom.js";
 import { CHARTS } from "../model/layout.js";
 import { loadScript } from "../on_demand.js";
 import { findBranch, nameFile } from "../model/scenario.js";
-import { namesRows, rowsQuery } from "../query/flat_query.js";
-import { XLSX, addressOf, cellsOf, copyTable, fileOf, proofOf, save, toCsv, workbookOf } from "./export.js";
+import { XLSX, cellsOf, copyTable, fileOf, makeDataLink, proofOf, save, toCsv, workbookOf } from "./export.js";
 
 export const saveProof = async (cell, { tell, showError }) => {
   tell("Collecting the rows behind this number\u2026");
@@ -34,9 +33,8 @@ export const openExports = (button, page) => {
       tell("Table copied.");
     }],
     ["Copy a data link", async () => {
-      await copyText(addressOf(cube, table, "csv"));
-      const fixed = namesRows(rowsQuery(table.layout, cube, table.rows)) ? " It names the top rows of this moment, and will not rank them again." : "";
-      tell(`Data link copied. A spreadsheet can use it to load the latest numbers at any time.${fixed}${lacking}`);
+      await copyText(await makeDataLink(cube, table, "csv"));
+      tell(`Data link copied. A spreadsheet can use it to load the latest numbers at any time.${lacking}`);
     }],
     ...(Object.hasOwn(CHARTS, layout.chart) ? [null, ["Chart as PNG", () => saveChart("chartAsPng", "png")], ["Chart as SVG", () => saveChart("chartAsSvg", "svg")]] : []),
     null,
