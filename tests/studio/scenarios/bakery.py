@@ -25,7 +25,7 @@ schemas:
     base: sales
     cubes:
       sales:
-        dimensions: {City: [city], Item: [item]}
+        dimensions: {City: [city], Item: [item], Day: [day]}
         measures:
           revenue: {sum_product: [units, price], format: "#,##0.00"}
           bread: {filter: revenue, where: {item: bread}}

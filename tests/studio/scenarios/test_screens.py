@@ -7,6 +7,8 @@ from playwright.sync_api import expect
 
 from tests.chromium import needs_chromium, window
 from tests.studio.actions.accessibility import complaints
+from tests.studio.actions.dashboards import card, open_dashboard
+from tests.studio.actions.views import save as save_view
 from tests.studio.scenarios.actions import (
     BY_CITY,
     edit_cell,
@@ -226,9 +228,71 @@ def test_a_connection_that_breaks_while_a_conflict_is_settled_leaves_the_planned
     assert plan.read()["rows"][0] == [*bread[:5], "7.00"]
 
 
-@pytest.mark.parametrize(("columns", "is_fixed"), [([], False), (["city"], True)])
-def test_a_data_link_says_if_it_keeps_the_present_top_rows(page, http, columns, is_fixed):
-    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
-    pivot = open_pivot(page, http, rows=["item"], columns=columns, values=["revenue"], top=2)
-    pivot.copy_data_link()
-    assert ("will not rank them again" in page.get_by_test_id("told").inner_text()) == is_fixed
+@pytest.mark.parametrize("value", ["bread", "dearer"])
+def test_the_shown_and_the_edited_rows_are_those_that_the_measure_counts(page, http, value):
+    Plan(http, "sales")
+    define = {"dearer": {"formula": "same * 1", "format": "0.00"}, "same": {"formula": "bread"}}
+    pivot = open_pivot(page, http, branch="plan", rows=["city"], values=[value], define=define)
+    pivot.table.get_by_text("31.00", exact=True).click()
+    pivot.choose("Show rows")
+    expect(page.get_by_test_id("rows").get_by_role("status")).to_have_text("1 row")
+    page.keyboard.press("Escape")
+    expect(edit_cell(pivot, "31.00")).to_contain_text("1 row of table sales")
+
+
+def test_the_editor_and_its_percentage_name_the_period_and_the_filters(page, http):
+    Plan(http, "sales")
+    period = {"range": "2025-03-01 to 2025-03-01"}
+    pivot = open_pivot(page, http, branch="plan", where={"item": {"not": ["cake"]}}, period=period, **BY_CITY)
+    editor = edit_cell(pivot, "31.00")
+    expect(editor).to_have_accessible_name(re.compile(r"revenue: Total.*item: not cake.*2025"))
+    press(editor, "Change by a percentage…")
+    expect(page.get_by_role("dialog", name="Change the row")).to_contain_text(re.compile(r"Total.*not cake.*2025"))
+
+
+def test_totals_of_doubles_have_few_decimal_places(page, http):
+    plan = Plan(http, "visits")
+    plan.edit((None, ["Wels", None, "1", "0.00012345678901234567"])).raise_for_status()
+    plan.scale(None, "tips", "33.333333333333")
+    pivot = open_pivot(page, http, cube="visits", branch="plan", rows=["city"], values=["guests"])
+    review = open_review(page)
+    expect(review.get_by_test_id("total")).to_have_text("Total of tips in these rows: 3.3000 → 4.4002 (+1.1002)")
+    press(review, "Close")
+    press(edit_cell(pivot, "55"), "Change by a percentage…")
+    page.get_by_label("Change in %").fill("50")
+    expect(page.get_by_test_id("preview")).to_contain_text("tips: 0.4 → 0.6")
+
+
+def test_dropping_a_scenario_names_the_views_and_dashboards_that_show_it(page, http):
+    Plan(http, "sales")
+    Plan(http, "sales", "other")
+    save_view(open_pivot(page, http, cube="visits", branch="plan", values=["guests"]), "Planned guests")
+    compared = {"columns": ["@branch"], "where": {"@branch": ["master", "plan"]}}
+    save_view(open_pivot(page, http, None, **compared, **BY_CITY), "Compared")
+    save_view(open_pivot(page, http, None, branch="other", **BY_CITY), "Elsewhere")
+    dashboards = {
+        "Chosen": '#cards=[{"cube":"sales","view":"Elsewhere"}]&branch=plan',
+        "With a view": '#cards=[{"cube":"visits","view":"Planned guests"}]',
+        "With a layout": '#cards=[{"cube":"sales","title":"A","layout":"%23values=revenue%26branch=plan"}]',
+        "Without": '#cards=[{"cube":"sales","view":"Elsewhere"}]',
+    }
+    for name, layout in dashboards.items():
+        document = {"Name": name, "Cube": "*", "Layout": layout, "@metadata": {"@collection": "Views"}}
+        http.put(f"/databases/Studio/docs/views/*/{name}", json=document).raise_for_status()
+    open_pivot(page, http, None, branch="plan", **BY_CITY)
+    press(open_review(page), "Drop the scenario…")
+    expect(page.get_by_role("dialog", name="Drop plan?").get_by_role("listitem")).to_have_text(
+        [re.compile(name) for name in ("Compared", "Planned guests", "Chosen", "With a layout", "With a view")]
+    )
+
+
+def test_a_dashboard_claims_master_only_if_all_its_cards_show_it(page, http):
+    Plan(http, "sales")
+    url = open_pivot(page, http, **BY_CITY).url.split("/studio")[0]
+    cards = [{"cube": "sales", "title": "Now", "layout": "#values=revenue"}]
+    chosen = page.get_by_label("Branch", exact=True).locator("option:checked")
+    open_dashboard(page, url, cards=cards)
+    expect(chosen).to_have_text("Branch: master")
+    open_dashboard(page, url, cards=[*cards, {"cube": "sales", "title": "Then", "layout": "#values=tax&branch=plan"}])
+    expect(card(page, "Then")).to_contain_text("Branch: plan")
+    expect(chosen).to_have_text("Branch: as in each card")

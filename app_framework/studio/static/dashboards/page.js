@@ -5,6 +5,8 @@ import { isHistoric, readCube } from "../overview/cubes.js";
 import { FilterBar } from "../overview/filter_bar.js";
 import { retryWhilePassing } from "../overview/live.js";
 import { copyText, drawLabel, el, one, openForm, openMenu } from "../pivot/dom.js";
+import { showsBranches } from "../pivot/model/branches.js";
+import { findBranch } from "../pivot/model/scenario.js";
 import { isNumeric } from "../pivot/model/format.js";
 import { makeSplitter } from "../pivot/model/labels.js";
 import { EMPTY, toHash } from "../pivot/model/layout.js";
@@ -194,7 +196,7 @@ one("filters").parentElement.prepend(branches.element, besideLabel);
 
 const showBranch = async () => {
   const shown = await listCubes();
-  branches.update(state.branch, shown);
+  branches.update(state.branch, shown, cards.some(([, { own }]) => own && (showsBranches(own) || findBranch(own))));
   beside.checked = Boolean(state.beside);
   besideLabel.hidden = !state.branch;
 };

@@ -9,9 +9,10 @@ export class BranchChoice {
   }
 
   // A link may name a branch that is not among those of the cubes. Its numbers are refused then.
-  update(branch, cubes) {
+  // Without a choice, the cards of a dashboard show the branches of their views, which may not be master.
+  update(branch, cubes, hasOwnBranches = false) {
     const names = new Set([...cubes.flatMap(({ branches = [] }) => branches), ...(branch ? [branch] : [])]);
-    this.element.replaceChildren(new Option(`Branch: ${MASTER}`, ""), ...[...names].map((name) => new Option(`Branch: ${name}`, name)));
+    this.element.replaceChildren(new Option(`Branch: ${hasOwnBranches ? "as in each card" : MASTER}`, ""), ...[...names].map((name) => new Option(`Branch: ${name}`, name)));
     this.element.value = branch ?? "";
     this.element.hidden = !names.size;
     this.element.classList.toggle("chosen", Boolean(branch));

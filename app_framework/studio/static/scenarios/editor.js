@@ -18,7 +18,7 @@ export class Editor {
 
   /**
    * @param {import("./requests.js").Scenario} scenario
-   * @param {{title: string, table: import("./requests.js").Table, cell?: {query: object, cube: object}}} selection
+   * @param {{title: string, filters?: string, table: import("./requests.js").Table, cell?: {query: object, cube: object}}} selection
    * @param {() => void} onCommit
    */
   constructor(scenario, selection, onCommit) {
@@ -26,7 +26,7 @@ export class Editor {
     this.selection = selection;
     this.onCommit = onCommit;
     this.draft = new Draft(selection.table);
-    this.screen = new Screen({ id: "editor", title: selection.title, scenario: scenario.name, mayClose: () => this.#mayClose() });
+    this.screen = new Screen({ id: "editor", title: selection.title, filters: selection.filters, scenario: scenario.name, mayClose: () => this.#mayClose() });
     this.state = el("span", { class: "small", role: "status", "data-testid": "unsaved" });
     this.saveButton = button("Save", () => this.#save(), { class: "main" });
     this.discardButton = button("Discard", () => this.#discard());

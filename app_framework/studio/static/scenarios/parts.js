@@ -6,6 +6,9 @@ import { loadStyles } from "../pivot/style_sheets.js";
 await loadStyles("../scenarios/scenarios.css");
 
 const DECIMAL_SIGN = writerOf({ type: "decimal(2,1)" })(0.5)[1];
+const DOUBLE_PLACES = 4; // amounts from files have as many
+const DOUBLE_DIGITS = 15;
+const PLACES_MAX = 20;
 
 /** @param {import("./requests.js").Column} column */
 export const isNumber = ({ family }) => ["integer", "decimal", "float"].includes(family);
@@ -32,12 +35,24 @@ export const readValue = (typed, column) => {
 };
 
 /**
- * Returns sums with all their digits, each with as many places as the finest one.
- * @param {string[]} sums
+ * Returns the sums of a column before and after a change, and any others, all with the same places. Exact types keep all their digits.
+ * @param {import("./requests.js").Column | undefined} column @param {string[]} sums
  */
-export const writeSums = (...sums) => {
-  const places = Math.max(...sums.map((sum) => sum.split(".")[1]?.length ?? 0));
+export const writeSums = (column, ...sums) => {
+  const rounded = column?.family === "float" ? roundDoubles(sums.map(Number)) : sums;
+  const places = Math.max(...rounded.map((sum) => sum.split(".")[1]?.length ?? 0));
   return sums.map(writerOf({ type: `decimal(38,${places})` }));
+};
+
+/**
+ * Returns doubles with few places, but enough to show the smallest one and the change. Digits beyond their precision are noise.
+ * @param {number[]} sums
+ */
+const roundDoubles = (sums) => {
+  const magnitudes = [...sums, sums[1] - sums[0]].filter(Boolean).map((sum) => Math.floor(Math.log10(Math.abs(sum))));
+  const wanted = Math.max(DOUBLE_PLACES, 1 - Math.min(...magnitudes));
+  const places = Math.max(0, Math.min(wanted, DOUBLE_DIGITS - 1 - Math.max(...magnitudes), PLACES_MAX));
+  return sums.map((sum) => sum.toFixed(places).replace(/(\.\d*?)0*(e.*)?$/, (_, kept, exponent) => (exponent ? "" : kept)));
 };
 
 /** @param {string} text @param {(event: any) => unknown} onclick @param {object} attributes */
@@ -45,14 +60,14 @@ export const button = (text, onclick, attributes = {}) => el("button", { type: "
 
 /** A large dialog with a heading, messages, rows that scroll, and buttons below. */
 export class Screen {
-  /** @param {{id: string, title: string, scenario: string, mayClose?: () => boolean}} options */
-  constructor({ id, title, scenario, mayClose = () => true }) {
+  /** @param {{id: string, title: string, filters?: string, scenario: string, mayClose?: () => boolean}} options */
+  constructor({ id, title, filters = "", scenario, mayClose = () => true }) {
     this.lead = el("p", { class: "small", role: "status" }, "Running query\u2026");
     this.problem = el("div", { class: "notice", role: "alert", hidden: true });
     this.tools = el("div", { class: "line" });
     this.body = el("div", { class: "body" });
     this.foot = el("div", { class: "line foot" });
-    const heading = el("div", {}, el("span", { class: "scenario-name" }, `Scenario ${scenario}`), el("h2", { id: `${id}-title` }, title));
+    const heading = el("div", {}, el("span", { class: "scenario-name" }, `Scenario ${scenario}`), el("h2", { id: `${id}-title` }, title, filters && [" ", el("span", { class: "small filters" }, filters)]));
     const head = el("div", { class: "head" }, heading, button("Close", () => mayClose() && this.dialog.close()));
     this.dialog = el("dialog", { class: "told planning", "aria-labelledby": `${id}-title`, "data-testid": id }, head, this.lead, this.tools, this.problem, this.body, this.foot);
     this.dialog.addEventListener("cancel", (event) => mayClose() || event.preventDefault());

@@ -10,7 +10,7 @@ const lastColumns = new Map();
 
 /**
  * @param {import("./requests.js").Scenario} scenario
- * @param {{table: import("./requests.js").Table, cell?: {query: object, cube: object}}} selection
+ * @param {{title: string, filters?: string, table: import("./requests.js").Table, cell?: {query: object, cube: object}}} selection
  * @param {{columns: import("./requests.js").Column[], rows: number}} choices
  * @param {(told: string) => void} onCommit
  */
@@ -39,7 +39,7 @@ export const openPercentage = (scenario, selection, { columns, rows }, onCommit)
       outcome.classList.toggle("refused", isRefused);
       outcome.replaceChildren(...content);
     };
-    mine.then((found) => show(false, ...describePreview(found)), ({ message }) => show(true, message));
+    mine.then((found) => show(false, ...describePreview(found, columns)), ({ message }) => show(true, message));
     return mine;
   };
   const restart = () => {
@@ -50,7 +50,8 @@ export const openPercentage = (scenario, selection, { columns, rows }, onCommit)
   };
 
   const field = (text, input) => el("div", { class: "labelled" }, el("label", { for: input.id }, text), input);
-  const content = [el("div", { class: "scaled", oninput: restart }, field("Column", column), field("Change in %", percent)), outcome];
+  const about = el("p", { class: "small scenario-about" }, [selection.title, selection.filters].filter(Boolean).join(" \u00b7 "));
+  const content = [about, el("div", { class: "scaled", oninput: restart }, field("Column", column), field("Change in %", percent)), outcome];
   openForm(rows === 1 ? "Change the row" : `Change all ${count(rows, "row")}`, content, "Apply", async () => {
     const { percentage, token, preview } = await (pending ?? showPreview());
     try {
@@ -65,8 +66,8 @@ export const openPercentage = (scenario, selection, { columns, rows }, onCommit)
   });
 };
 
-const describePreview = ({ percentage, preview }) => {
-  const [before, after] = writeSums(preview.before, preview.after);
+const describePreview = ({ percentage, preview }, columns) => {
+  const [before, after] = writeSums(columns.find(({ name }) => name === percentage.column), preview.before, preview.after);
   const rounded = preview.rounded ? ` ${count(preview.rounded, "value")} will be rounded to fit the column.` : "";
   return [`Total of ${percentage.column}: ${before} \u2192 `, el("strong", {}, after), el("br"), `${count(preview.rows, "row")} will change.${rounded}`];
 };

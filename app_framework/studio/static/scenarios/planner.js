@@ -1,10 +1,13 @@
 // Scenarios in the pivot: their menu, the bar of the one that the table shows, and the ways into the editor and the review.
+import { describeDefaults, describeFilters } from "../charts/caption.js";
 import { el, one, openForm, openMenu } from "../pivot/dom.js";
 import { BRANCH, MASTER, listBranchLevels, showsBranches } from "../pivot/model/branches.js";
 import { baseOf, versusBranchOf } from "../pivot/model/derived.js";
-import { nameOfMembers } from "../pivot/model/format.js";
+import { nameOfMembers, writeDays } from "../pivot/model/format.js";
 import { besideMaster, toOneBranch } from "../pivot/model/scenario.js";
 import { loadScript } from "../pivot/on_demand.js";
+import { captionOfDate } from "../pivot/model/fields.js";
+import { dateOf, nameOfRange } from "../pivot/period/period.js";
 import { button, count } from "./parts.js";
 import { Scenario, readCatalog } from "./requests.js";
 
@@ -26,6 +29,15 @@ const showAlone = (layout, branch, fields) => {
   const at = layout.sort?.at?.filter((_, depth) => layout.columns[depth] !== BRANCH);
   const sort = layout.sort?.by ? { ...layout.sort, by: plain(layout.sort.by), at } : layout.sort;
   return { ...toOneBranch(layout), branch, values: [...new Set(layout.values.map(plain))], sort };
+};
+
+/** Returns the filters and the period that select the rows of a cell, beside its members. */
+const describeScope = ({ layout, cube }) => {
+  const { [BRANCH]: _, ...where } = layout.where;
+  const selecting = { ...layout, where, having: {}, branch: null };
+  const range = layout.period?.range;
+  const period = range ? [`${captionOfDate(dateOf(cube, layout.period), cube.fields)}: ${typeof range === "string" ? nameOfRange(range) : writeDays(range)}`] : [];
+  return [...describeFilters(selecting, cube.fields), ...describeDefaults(selecting, cube.fields), ...period].join(" \u00b7 ");
 };
 
 export class Planner {
@@ -77,7 +89,7 @@ export class Planner {
     const selected = Object.fromEntries(Object.entries(request).filter(([field]) => !NOT_OF_CELL.includes(field)));
     const { [BRANCH]: _, ...members } = source.members;
     const title = `${source.measure.caption}: ${nameOfMembers(source.cube.fields, members) || "Total"}`;
-    const selection = { title, table, cell: { query: { ...selected, cube: part, measure: source.measure.name }, cube: { fields: source.cube.fields } } };
+    const selection = { title, filters: describeScope(source), table, cell: { query: { ...selected, cube: part }, cube: { fields: source.cube.fields } } };
     const own = branch && branch !== MASTER ? branch : this.#current;
     if (own) return this.#edit(own, selection);
     const open = (name) => {
@@ -181,9 +193,10 @@ export class Planner {
   }
 
   /** Returns whether the user has dropped a scenario. @param {string} name @returns {Promise<boolean>} */
-  #drop(name) {
+  async #drop(name) {
     let isDropped = false;
-    const about = el("p", { class: "scenario-about" }, "Its changes that were not approved are lost, for all users. Master does not change.");
+    const uses = await loadScript("scenarios/saved_uses.js").then(({ drawUses }) => drawUses(this.page.cube, name)).catch(({ message }) => el("p", { class: "notice" }, `Saved views may show it, but they cannot be read now. ${message}`));
+    const about = [el("p", { class: "scenario-about" }, "Its changes that were not approved are lost, for all users. Master does not change."), uses].flat();
     const dialog = openForm(`Drop ${name}?`, about, "Drop", async () => {
       await new Scenario(this.page.cube, name).drop();
       isDropped = true;

@@ -26,6 +26,9 @@ const pathOf = (cube) => `/cubes/${encodeURIComponent(cube.name)}`;
 /** Returns the scenarios, the tables of a cube, and what the user may do with them. */
 export const readCatalog = (cube) => send("GET", `/studio${pathOf(cube)}/scenarios`);
 
+/** Returns the names of the cubes that the user sees. */
+export const listCubes = async () => (await send("GET", "/studio/cubes?format=json")).cubes.map(({ name }) => name);
+
 export class Scenario {
   /** @type {Set<string>} the tokens of writes that may have been carried out, although no response said so */
   #unconfirmed = new Set();

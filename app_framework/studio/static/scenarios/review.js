@@ -57,7 +57,7 @@ export class Review {
   #drawTable(table) {
     const counts = Object.keys(KINDS).filter((kind) => table.counts[kind]).map((kind) => el("span", { class: `change-kind ${kind}` }, kind === "conflict" ? count(table.counts[kind], kind) : `${table.counts[kind].toLocaleString()} ${kind}`));
     const totals = table.totals.map(({ column, before, after, difference }) => {
-      const [old, now, by] = writeSums(before, after, difference);
+      const [old, now, by] = writeSums(table.columns.find(({ name }) => name === column), before, after, difference);
       return el("p", { class: "small", "data-testid": "total" }, `Total of ${column} in these rows: ${old} \u2192 `, el("strong", {}, now), ` (${Number(difference) > 0 ? "+" : ""}${by})`);
     });
     const heads = table.columns.map((column) => el("th", { scope: "col", class: isNumber(column) ? "number" : null }, column.name));

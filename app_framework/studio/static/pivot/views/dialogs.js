@@ -4,15 +4,18 @@ import { openSaveForm } from "./save_form.js";
 import { readUses, renameView } from "./uses.js";
 import { DASHBOARDS, describeView, labelView, nounOf } from "./views.js";
 
-const NAMED_MAX = 10; // dashboards in a dialog
+const NAMED_MAX = 10; // in a dialog
 
 const countDashboards = ({ length }) => (length === 1 ? "1 dashboard" : `${length} dashboards`);
 
-const drawDashboards = (dashboards) => {
-  const rest = dashboards.length - NAMED_MAX;
-  const names = [...dashboards.slice(0, NAMED_MAX).map(labelView), ...(rest > 0 ? [`and ${rest} more`] : [])];
+// Returns the list of the saved work that a change concerns.
+export const drawNames = (all) => {
+  const rest = all.length - NAMED_MAX;
+  const names = [...all.slice(0, NAMED_MAX), ...(rest > 0 ? [`and ${rest} more`] : [])];
   return el("ul", { class: "uses" }, names.map((name) => el("li", {}, name)));
 };
+
+const drawDashboards = (dashboards) => drawNames(dashboards.map(labelView));
 
 // `finish` gets the new name, and a sentence about what has happened.
 export const openRenaming = async (node, seen, finish) => {

@@ -4,11 +4,12 @@ import { DASHBOARDS, describeView, findView, goneMeanwhile, isSameView, listView
 
 const showsView = (card, { cube, name }) => card.cube === cube && card.view === name;
 
-const readCards = ({ layout }) => {
+// Returns the state of a stored dashboard; null if it is damaged, and shows no card.
+export const readSaved = ({ layout }) => {
   try {
-    return readDashboard(layout).cards;
+    return readDashboard(layout);
   } catch {
-    return []; // it is damaged, and shows no card
+    return null;
   }
 };
 
@@ -18,7 +19,7 @@ export const readUses = async (node, seen) => {
   const view = views.find((other) => isSameView(other, seen));
   if (!view) throw goneMeanwhile(seen);
   const isHidden = findView(views, view) !== view; // by a shared view of the same name
-  return { view, views, dashboards: isHidden ? [] : dashboards.filter((dashboard) => readCards(dashboard).some((card) => showsView(card, view))) };
+  return { view, views, dashboards: isHidden ? [] : dashboards.filter((dashboard) => readSaved(dashboard)?.cards.some((card) => showsView(card, view))) };
 };
 
 const pointCards = (dashboard, view, name) => {
