@@ -240,3 +240,30 @@ def test_a_page_keeps_reading_while_only_the_process_of_its_socket_is_behind(bro
         visitor.expect_order(total)
     else:
         visitor.page.wait_for_function(f"seen.at(-1) === {total}")
+
+
+@pytest.mark.parametrize("reader", ["cards", "follow", "quiet follow"])
+def test_the_warning_of_another_process_goes_when_that_one_has_recovered(browser, site, reader):
+    browser.add_init_script("""const [wait, send] = [setTimeout, fetch];
+        setTimeout = (run, ms) => wait(run, [1, 2, 4, 8, 16, 32].includes(ms / 1000) ? 50 : ms);
+        window.warned = 0;
+        window.fetch = async (address, options) => {
+          const response = await send(address, options);
+          if (!response.ok || !response.url.endsWith("/query")) return response;
+          const body = await response.json();
+          const warning = {partial: true, missing: [{node: "shops", reason: "behind", members: {}}]};
+          if (warned++ < 4) for (const result of [body].flat()) Object.assign(result, warning);
+          return Response.json(body, {headers: {...Object.fromEntries(response.headers), "x-process": "another"}});
+        };""")
+    visitor = Visitor(browser, site, "bay")
+    if reader == "cards":
+        visitor.page.evaluate("() => cubes.embed(board, {dashboard: 'Sales'}).then(() => {})")
+        visitor.wait_until(lambda: visitor.page.frames[1].evaluate("warned") > 4)
+        expect(visitor.page.frames[1].get_by_text("These numbers are partial")).to_have_count(0)
+    else:
+        visitor.page.evaluate(
+            """quiet => { cubes.follow("sales", {measures: ["revenue"]}, ({partial}) => (window.isPartial = partial),
+                {quiet, allowPartial: true}) }""",
+            reader == "quiet follow",
+        )
+        visitor.wait_until(lambda: visitor.page.evaluate("window.isPartial") is False)

@@ -3,7 +3,7 @@
 
 /** @typedef {{process?: string, state?: string, isPartial: boolean, versions: Record<string, number>, branch: string, receivedAt: number}} News */
 /** @typedef {{state: string | null, process: string | null, waitMs: number}} Origin */
-/** @typedef {{news: News | null, origins: Origin[]}} Load */
+/** @typedef {{news: News | null, origins: Origin[], isPartial?: boolean}} Load */
 
 /** @type {WeakMap<AbortSignal, Load>} */
 const loads = new WeakMap();
@@ -30,4 +30,10 @@ export const addOrigin = (signal, { headers }) => {
   const process = headers.get("X-Process");
   if (process) processes.add(process);
   findLoad(signal).origins.push({ state: headers.get("X-State"), process, waitMs: 1000 * Number(headers.get("X-Signal-Wait") ?? 1) });
+};
+
+// Notes whether a load has results with a warning, and returns them.
+export const noteWarnings = (signal, results) => {
+  findLoad(signal).isPartial ||= results.some(({ partial }) => partial);
+  return results;
 };

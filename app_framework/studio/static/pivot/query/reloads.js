@@ -5,7 +5,7 @@ import { RefusedError } from "./queries.js";
 
 const CATCH_UP_MS = 1_000;
 const CATCH_UP_MAX_MS = 256_000;
-const POLL_MAX_MS = 32_000; // between two loads, while only the process of the WebSocket is behind
+const POLL_MAX_MS = 32_000; // between two loads, while the WebSocket cannot tell when a result has changed
 const SLOW_MS = 10_000; // from then on, the numbers that a reload is to replace do not look live
 const TIMEOUT_MIN_MS = 30_000;
 
@@ -63,7 +63,8 @@ export class Reloads {
     if (!last) return true;
     const areComparable = !last.origins.some(({ state, process }) => differ(state, news.state) || differ(process, news.process));
     // A process that is behind cannot tell of the changes that others have, so a result from another one may be old at any time.
-    if (last.news === news && hasCaughtUp(last)) return news.isPartial && !areComparable;
+    // And no process tells when the warning of another one has gone.
+    if (last.news === news && hasCaughtUp(last)) return Boolean(news.isPartial || last.isPartial) && !areComparable;
     return !areComparable || Object.entries(news.versions).some(([node, version]) => !(last.versions[node] >= version));
   }
 
