@@ -175,7 +175,7 @@ def test_a_server_that_ends_again_and_again_is_started_until_it_stays(tmp_path: 
             await until(lambda: not nats.server.running)
             assert (await NatsHealth(nats).health()).status is Status.DOWN
         await until(lambda: nats.server.running, timeout_s=60)
-        assert not nats.denials
+        assert not nats.trouble
         await nats.stop()
 
     asyncio.run(story())
