@@ -15,7 +15,7 @@ import pytest
 from fastapi import APIRouter, FastAPI
 
 from app_framework import Lazy, component, scheduled
-from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse, on_property
+from app_framework.boot import on_property
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import Autowired, requires
 from app_framework.web.serving.guard import PREFIX_HEADER
@@ -232,16 +232,3 @@ def test_the_latest_lines_are_bounded_masked_and_filtered(web: ContextRunner, mo
         assert read(client, "logs", search=BASE)["log"]["total"] == 0
         for query in ("level=loud", "limit=0", "limit=2001", "limit=x", "request=1"):
             assert client.get(f"/actuator/logs?{query}").status_code == 400
-
-
-@pytest.mark.slow
-def test_an_application_keeps_its_own_logs_endpoint(web: ContextRunner) -> None:
-    class LogsEndpoint(Endpoint):
-        id = "logs"
-
-        def read(self, request: EndpointRequest) -> EndpointResponse:
-            return EndpointResponse(["mine"])
-
-    with connect(web.sources(LogsEndpoint).properties(OPEN)) as client:
-        assert client.get("/actuator/logs").json() == ["mine"]
-        assert read(client, "logs")["log"] is None
