@@ -80,7 +80,7 @@ def test_an_advance_order_does_not_change_the_compared_months(tmp_path: Path, da
 def test_three_months_compare_march_with_february_beside_a_trend_of_days(tmp_path: Path, chromium: Browser) -> None:
     with prepare_shop(tmp_path, 90).run() as context, window(chromium) as page:
         open_overview(page, context.addresses["http"])
-        changes = ["Mar 2014: 31 +10.7% vs. 28 (Feb 2014)", "Mar 2014: 3 +50.0% vs. 2 (Feb 2014)"]
+        changes = ["Mar 2014: 31 +10.7% vs. 28 (Feb 2014) Why?", "Mar 2014: 3 +50.0% vs. 2 (Feb 2014) Why?"]
         expect(page.get_by_test_id("latest")).to_have_text(changes)
         expect(tile(page, "lines")).to_contain_text("90Overall")
         expect(tile(page, "lines").get_by_role("img")).to_contain_text("Jan 24")

@@ -54,7 +54,7 @@ def test_a_cube_begins_with_an_overview_from_one_request(page: Page, url: str) -
     expect(tile(page, "amount").get_by_test_id("number")).to_have_text(f"{amount(bool):,}")
     december = amount(in_month(2025, 12))
     november = amount(in_month(2025, 11))
-    change = f"Dec 2025: {december:,} {december / november - 1:+.1%} vs. {november:,} (Nov 2025)"
+    change = f"Dec 2025: {december:,} {december / november - 1:+.1%} vs. {november:,} (Nov 2025) Why?"
     expect(tile(page, "amount").get_by_test_id("latest")).to_have_text(change)
     expect(tile(page, "amount").get_by_test_id("change")).to_have_text("Overall")
     expect(tile(page, "customers").get_by_test_id("number")).to_have_text("40")

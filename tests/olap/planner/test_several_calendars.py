@@ -82,7 +82,7 @@ QUESTIONS: list[dict[str, Any]] = [
     {"levels": ["shop", "year"], "totals": "all"},
     {"levels": ["shop"], "where": {"year": 2024, "month": {"to": 4}}},
     {"levels": ["year"], "where": {"date": {"from": "2023-04-01", "to": "2024-04-15"}}},
-    {"levels": ["shop"], "any": [{"shop": "N"}, {"year": 2024}], "totals": "grand"},
+    {"levels": ["shop"], "any": [{"year": 2023, "month": 5}, {"year": 2024}], "totals": "grand"},
 ]
 
 

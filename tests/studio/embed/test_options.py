@@ -21,7 +21,10 @@ LAYOUTS = {
     "Quarters": ("table", '#rows=year_by_quarter&columns=product&values=orders&where={"product":{"prefix":"S"}}'),
     "Spread": ("chart", "#rows=date&values=revenue&chart=histogram"),
     "Points": ("chart", "#rows=product&values=revenue&chart=scatter"),
-    "Gone": ("table", '#rows=product&columns=year&values=revenue&top=1&sort={"by":"revenue","at":[1999]}'),
+    "Gone": (
+        "table",
+        '#rows=product&columns=year&values=revenue&top=1&sort={"by":"revenue","at":[1999],"descending":true}',
+    ),
     "Closed": ("table", "#rows=product&values=revenue&branch=plan"),
 }
 MORE = [
@@ -318,6 +321,6 @@ def test_a_dashboard_that_is_opened_during_a_restart_appears(chromium, site):
 
 
 def test_a_top_list_without_its_column_is_ranked_by_the_total(page):
-    card = show(page, dashboard="Everything", locale="de").get_by_role("article", name="Gone")
+    card = show(page, dashboard="Everything", locale="de", period={"range": None}).get_by_role("article", name="Gone")
     expect(card.locator(".sheet tbody th").nth(1)).to_have_text(max(PRODUCTS["alp"], key=find_total))
     expect(card).to_contain_text("Rangfolge nach revenue")
