@@ -169,7 +169,8 @@ def test_a_user_without_rules_can_tell_the_worlds_apart(nodes):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_firm_cannot_tell_the_worlds_apart(nodes, kind):
+def test_a_firm_cannot_tell_the_worlds_apart(nodes, kind, monkeypatch):
+    monkeypatch.setattr("app_framework.mcp.tools.EXAMPLES_S", 600)  # a busy machine would leave out some examples
     requests = list_requests(nodes[0], kind)
     assert_same(requests, *([node.send(request) for request in requests] for node in nodes))
 
