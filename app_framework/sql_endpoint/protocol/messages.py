@@ -74,11 +74,6 @@ class MessageReader:
         size = self.int32()
         return None if size == -1 else self.take(size)
 
-    @property
-    def is_at_end(self) -> bool:
-        """Whether nothing is left."""
-        return self._position >= len(self._body)
-
 
 def malformed() -> SqlError:
     """Return the error for a message that does not follow the protocol."""
