@@ -11,7 +11,12 @@ import sqlite3
 
 from app_framework.database.errors import InvalidKeysError, InvalidRowsError
 from app_framework.database.model.schema import TableSchema
-from app_framework.sql.copying.table_query import MissingColumnError, SourceUnavailableError
+from app_framework.sql.copying.table_query import (
+    POLICY_HINT,
+    MissingColumnError,
+    SourceUnavailableError,
+    is_refused_by_policy,
+)
 from app_framework.sql.dialects.mysql import read_error_number
 
 _NO_TABLE = "a table of the query does not exist"
@@ -59,5 +64,7 @@ def _describe_refusal(error: BaseException) -> str:
             return f"{found[1]} has a text that is not UTF-8"
         is_lasting = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_ERROR
         return _BY_SQLITE_MESSAGE.get(str(error).partition(":")[0], _INVALID) if is_lasting else ""
+    if is_refused_by_policy(error):
+        return f"row-level security restricts the account. {POLICY_HINT}"
     state = getattr(error, "sqlstate", None) or ""
     return _BY_MYSQL_NUMBER.get(read_error_number(error), _BY_SQLSTATE.get(state) or _BY_SQLSTATE.get(state[:2], ""))

@@ -469,6 +469,28 @@ def test_recording_uses_no_transaction_ids_of_its_own(source: Source) -> None:
     assert source.run("SELECT count(*), bool_and(xmin = xid(xid)) FROM app_framework.changes") == [(34, True)]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("follows", [{}, {"follows": "orders"}])
+def test_a_policy_that_hides_rows_is_refused_unless_it_is_accepted(source: Source, follows: dict[str, str]) -> None:
+    source.create()
+    source.run(
+        "CREATE ROLE clerk LOGIN; GRANT USAGE ON SCHEMA public, app_framework TO clerk",
+        "GRANT SELECT ON ALL TABLES IN SCHEMA public, app_framework TO clerk",
+    )
+    address = source.engine.url.set(username="clerk").render_as_string(hide_password=False)
+    try:
+        with copying(address, source=follows).run() as context:
+            until(lambda: source.is_copied(context))
+            source.run("ALTER TABLE orders ENABLE ROW LEVEL SECURITY; CREATE POLICY small ON orders USING (id < 2)")
+            until(lambda: "row-security: apply" in str(health(context).details) or not source.is_copied(context))
+            assert source.is_copied(context)
+        assert "`row-security: apply`" in " ".join(str(copying(address, source=follows).fails().analysis).split())
+        with copying(address, source=follows | {"row-security": "apply"}).run() as context:
+            until(lambda: rows(context, "FROM orders") == [(1, 1)])
+    finally:
+        source.run("DROP OWNED BY clerk; DROP ROLE clerk")
+
+
 @pytest.mark.acceptance
 def test_the_documented_rights_suffice_and_policies_apply(source: Source, caplog: pytest.LogCaptureFixture) -> None:
     source.create()
@@ -484,7 +506,8 @@ def test_the_documented_rights_suffice_and_policies_apply(source: Source, caplog
         source.run("GRANT USAGE ON SCHEMA app_framework TO analyst")
         source.run("GRANT SELECT ON ALL TABLES IN SCHEMA app_framework TO analyst")
         caplog.clear()
-        with started(analyst.application()) as context:
+        applying = analyst.application().properties({"database.tables.orders.source.row-security": "apply"})
+        with started(applying) as context:
             until(lambda: health(context).status == Status.UP)
             assert source.run("SELECT count(*) FROM app_framework.changes") == [(0,)]
             for change in (
