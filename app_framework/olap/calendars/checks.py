@@ -49,7 +49,8 @@ def write_period_checks(path: Sequence[Level], levels: Iterable[Level], column: 
             member = column(level)
             rows = f"FILTER ({is_real} AND {column(level)} IS NOT NULL) OVER ()"
             is_one = f"count(DISTINCT ROW({period}, {member})) {rows} = count(DISTINCT ROW({period})) {rows}"
-            start = literal(f"the calendar table of master is empty, so {level.name!r} is not known as a period: ")
+            cause = "the calendar table of master is empty or too large in its engine"
+            start = literal(f"{cause}, so {level.name!r} is not known as a period: ")
             end = literal(f" alone. Fill it, put the level above {way.name!r}, or name it in `keep`.")
             varies = f"count(DISTINCT {member}) {rows} > 1 AND {first} IS NOT NULL"
             yield f"WHEN {is_one} AND {varies} THEN error(concat({start}, {found}, {end}))"

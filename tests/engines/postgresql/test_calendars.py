@@ -8,7 +8,7 @@ import duckdb
 import pytest
 import yaml
 
-from app_framework.olap import CubeQuery, Manager
+from app_framework.olap import CubeQuery, Manager, QueryError
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import ContextRunner
 from tests.engines.one_table import asked, runner
@@ -63,3 +63,38 @@ def test_running_totals_along_a_calendar_table_are_equal(database: ForeignDataba
         cubes = [context[Manager].cube("c").readable(ReadablePart(({"shop": 1},))) for context in (here, there)]
         expected, found = ([*cube.query_sync(by_weekday).rows] for cube in cubes)
         assert found == expected != []
+
+
+@pytest.mark.parametrize(("table", "measure"), [("days", "cumulative"), ("days", "shift"), ("lookup", "cumulative")])
+def test_periods_of_a_table_that_is_too_large_to_check_need_its_date(
+    database: ForeignDatabase, tmp_path: Path, table: str, measure: str
+) -> None:
+    for name, rows in TABLES.items():
+        with duckdb.connect() as connection:
+            connection.sql(rows.replace("2025-01-01", "2300-01-01")).write_parquet(f"{tmp_path}/{name}.parquet")
+        database.load(f"{table}_{measure}_{name}", tmp_path / f"{name}.parquet")
+    periods = [f"{table}.fiscal_year", f"{table}.period"]
+    measures = {"total": {"sum": "amount"}, "moved": {measure: "total", "level": "period"}}
+    cubes = {
+        "c": {"dimensions": {"Time": periods}, "measures": measures},
+        "dated": {"dimensions": {"Time": [*periods, f"{table}.day"]}, "measures": measures},
+        "plain": {"calendars": [], "dimensions": {"Time": periods}, "measures": measures},
+    }
+    place = f"w/{table}_{measure}"
+    tables = {
+        table: {"source": {"engine": f"{place}_days"}, "key": "id"},
+        "sales": {"source": {"engine": f"{place}_sales"}},
+    }
+    settings = {
+        "engines": {"w": {"url": database.address}},
+        "database": {"tables": tables, "references": [f"sales.day_id -> {table}.id"]},
+        "schemas": {"S": {"base": "sales", "cubes": cubes}},
+    }
+    query = CubeQuery(["moved"], ["fiscal_year", "period"])
+    with runner.yaml(yaml.safe_dump(settings, sort_keys=False)).run() as context:
+        manager = context[Manager]
+        with pytest.raises(QueryError, match=f"table '{table}' has more than 100,000 rows in its engine"):
+            manager.query_sync("c", query)
+        assert asked(context, measures=["total"], levels=["fiscal_year", "period"])
+        assert manager.query_sync("dated", query).rows
+        assert manager.query_sync("plain", query).rows
