@@ -24,7 +24,7 @@ from app_framework.database.versions.receipt import Receipt, Receipts
 from app_framework.files.errors import join_names
 from app_framework.files.file_doubt import DoubtChoice, FileDoubt
 from app_framework.files.load_warning import LoadWarning
-from app_framework.files.reading.labelled_sums import SEARCHED_BYTES_MAX, doubt_labelled_sum
+from app_framework.files.reading.labelled_sums import doubt_labelled_sum
 from app_framework.files.renamed_columns import list_renames
 from app_framework.files.source_file import SourceFile
 
@@ -94,7 +94,7 @@ class SourceDoubts:
                 raise FileDoubt("same-rows", reason, (choice,), "Remove all but one", file=files).to_error()
 
     def check_totals(self, table: Table, files: Sequence[SourceFile], cursor: Session, rows: str) -> None:
-        """Refuse small JSON and Parquet files with a total among their `rows`. A listener looks for totals itself.
+        """Refuse JSON and Parquet files with a total among their `rows`. A listener looks for totals itself.
 
         Raises:
             FileRefusedError: a row is labelled as a total, and has the sum of the others.
@@ -102,10 +102,9 @@ class SourceDoubts:
         source = table.source
         if source is None or table.load_listener or source.format not in ("json", "parquet") or not files:
             return
-        if sum(file.path.stat().st_size for file in files) <= SEARCHED_BYTES_MAX:
-            names = join_names(file.name for file in files)
-            if doubt := doubt_labelled_sum(cursor, rows, source.where or "", names):
-                raise doubt.to_error()
+        names = join_names(file.name for file in files)
+        if doubt := doubt_labelled_sum(cursor, rows, source.where or "", names):
+            raise doubt.to_error()
 
     def record(self, table: Table, doubts: Sequence[FileDoubt], warnings: Sequence[LoadWarning]) -> None:
         """Retain the doubts about the columns of a loaded table, and log those of which no warning speaks."""

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from itertools import compress
 from math import isclose
 
 from app_framework._internal.tabular.quoting import literal, quote
@@ -11,8 +12,6 @@ from app_framework._internal.tabular.sessions import Session
 from app_framework.files.file_doubt import DoubtChoice, FileDoubt
 from app_framework.files.parsing.total_labels import TOTAL_TEXT, may_be_name
 
-SEARCHED_BYTES_MAX = 1 << 20
-"""The largest source that is read once more for such a row. Reports are smaller."""
 COLUMNS_MAX = 50
 """The most columns of texts, and of numbers, that are examined."""
 
@@ -31,9 +30,15 @@ def doubt_labelled_sum(cursor: Session, rows: str, where: str, file: str) -> Fil
     numbers = [column.name for column in columns if column.type.numeric][:COLUMNS_MAX]
     if not texts or not numbers:
         return None
+    pattern = literal(TOTAL_TEXT)
+    # Most sources end here. On a dictionary of Parquet, the engine tests each text only once.
+    tests = ", ".join(f"bool_or(regexp_full_match(CAST({quote(name)} AS VARCHAR), {pattern}))" for name in texts)
+    texts = [*compress(texts, cursor.rows(f"SELECT {tests} FROM ({rows})")[0])]
+    if not texts:
+        return None
     cells = ", ".join(f"CAST({quote(name)} AS VARCHAR)" for name in texts)
     values = f"SELECT DISTINCT unnest(range({len(texts)})) AS place, unnest([{cells}]) AS label FROM ({rows})"
-    labels = cursor.rows(f"FROM ({values}) WHERE regexp_full_match(label, {literal(TOTAL_TEXT)}) ORDER BY ALL LIMIT 10")
+    labels = cursor.rows(f"FROM ({values}) WHERE regexp_full_match(label, {pattern}) ORDER BY ALL LIMIT 10")
     sums = ", ".join(f"coalesce(sum(CAST({quote(name)} AS DOUBLE)), 0)" for name in numbers)
     for place, label in labels:
         if may_be_name(str(label)):

@@ -8,6 +8,7 @@ import struct
 import zipfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pandas as pd
@@ -302,6 +303,15 @@ def test_a_labelled_sum_in_json_or_parquet_is_refused(written: str) -> None:
     assert follow_advice("has the sum", {"where": "amount > 0"}, measure={"count": "*"}) == [3]
     write(f"a.{written}", [*rows, ("Total", 7)])
     assert ask() == 39.5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("written", ["json", "parquet"])
+def test_labelled_sums_in_large_json_or_parquet_are_refused(written: str) -> None:
+    shops = [(Random(number).randbytes(300).hex(), 2) for number in range(2_000)]
+    write(f"a.{written}", [HEADER, *shops[:500], ("Total", 1_000), *shops[500:], ("Total", 3_000)])
+    assert Path(f"data/a.{written}").stat().st_size > 1 << 20
+    assert follow_advice("the row with `Total` in column 'shop' has the sum") == [4_000]
 
 
 @pytest.mark.slow
