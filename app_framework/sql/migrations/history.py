@@ -70,16 +70,16 @@ def read_declared_tables(scripts: Iterable[Script]) -> list[TableStructure]:
     return list(tables.values())
 
 
-def list_drops(script: Script) -> list[Drop]:
-    """Return the tables and columns that a migration drops."""
+def list_drops(script: Script, function: str = "upgrade") -> list[Drop]:
+    """Return the tables and columns that a function of a migration drops."""
     return [
         Drop(operation.schema, operation.table_name, getattr(operation, "column_name", None))
-        for operation, _ in _read_operations(script)
+        for operation, _ in _read_operations(script, function)
         if isinstance(operation, ops.DropTableOp | ops.DropColumnOp)
     ]
 
 
-def _read_operations(script: Script) -> Iterator[tuple[Any, str | None]]:
+def _read_operations(script: Script, function: str = "upgrade") -> Iterator[tuple[Any, str | None]]:
     names = {**vars(script.module), "op": SimpleNamespace(f=conv), "batch_op": SimpleNamespace(f=conv)}
 
     def evaluate(call: ast.Call) -> tuple[tuple[Any, ...], dict[str, Any]]:
@@ -112,7 +112,7 @@ def _read_operations(script: Script) -> Iterator[tuple[Any, str | None]]:
 
     with contextlib.suppress(OSError, SyntaxError):
         for node in ast.parse(Path(script.path).read_bytes()).body:
-            if isinstance(node, ast.FunctionDef) and node.name == "upgrade":
+            if isinstance(node, ast.FunctionDef) and node.name == function:
                 yield from visit(node.body, None, None)
 
 

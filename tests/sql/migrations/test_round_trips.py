@@ -288,7 +288,8 @@ def run_round_trip(
                 assert f"c_{name}" in f"{refusal.value}", (system, name)
     second = call(author, after, "create", "second")
     print(second.read_text())
-    guarded = re.findall(r"refuse_data_loss\('customers', 'c_(\w+)'", second.read_text())
+    upgrade = second.read_text().partition("def downgrade")[0]
+    guarded = re.findall(r"refuse_data_loss\('customers', 'c_(\w+)'", upgrade)
     assert sorted(guarded) == sorted(name for name in names if name.startswith("dropped_"))
     allow_data_loss(second)
     for system in SYSTEMS:
@@ -309,6 +310,7 @@ def run_round_trip(
     for system in SYSTEMS:
         call(system, after, "downgrade", "-1")
     max(folder.glob("*_second.py")).unlink()
+    allow_data_loss(max(folder.glob("*_first.py")))
     for system in SYSTEMS:
         assert call(system, before, "compare_models") == []
         found = read(system, before)

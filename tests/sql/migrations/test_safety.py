@@ -218,12 +218,29 @@ def test_each_database_refuses_to_drop_values(empty: str, tmp_path: Path, loss: 
     check_loss_is_refused(Project(empty, tmp_path / "migrations"), loss)
 
 
+@pytest.mark.promise
+def test_a_downgrade_drops_values_only_after_the_guard_is_removed(lite: Project) -> None:
+    lite.follow(things())
+    migration = lite.call("create", "more", models=things(sa.Column("a", sa.Integer)))
+    lite.call("upgrade")
+    lite.sql("INSERT INTO things VALUES (1, 7)")
+    with pytest.raises(MigrationError, match=r"drop the column things\.a with its values"):
+        lite.call("downgrade", "-1")
+    allow_data_loss(migration)
+    with pytest.raises(MigrationError, match="drop the table things with its values"):
+        lite.call("downgrade", "base")
+    assert lite.sql("SELECT * FROM things") == [(1, 7)]
+    lite.call("downgrade", "-1")
+    assert lite.sql("SELECT * FROM things") == [(1,)]
+
+
 @pytest.mark.slow
-def test_a_column_without_values_is_dropped_and_a_downgrade_has_no_guard(each: Project) -> None:
+def test_what_has_no_values_is_dropped_in_both_directions(each: Project) -> None:
     each.follow(things(sa.Column("it's 100% :a", sa.Integer)))
     each.sql("INSERT INTO things VALUES (1, NULL)")
     each.follow(things(sa.Column("b", sa.Integer)))
-    each.sql("UPDATE things SET b = 1")
+    each.call("downgrade", "-1")
+    each.sql("DELETE FROM things")
     each.call("downgrade", "base")
     assert "CREATE TABLE things" in each.call("statements")  # although the guard has no table to check yet
 
@@ -391,6 +408,8 @@ def test_an_own_environment_still_runs_and_names_its_drops(each: Project) -> Non
     )
     each.follow(things(sa.Column("a", sa.Integer)))
     each.sql("INSERT INTO things VALUES (1, 1)")
+    with pytest.raises(MigrationError, match="refuse_data_loss"):
+        each.call("downgrade", "base")
     migration, warnings = each.call("draft", "less", models=things())
     assert "column things.a" in warnings[0]
     with pytest.raises(MigrationError, match="refuse_data_loss"):
