@@ -311,7 +311,14 @@ class SchedulingAutoConfiguration:
     ) -> Scheduler:
         """Run `@scheduled` methods while the application is ready."""
         return Scheduler(
-            context.scheduled_tasks, clock, events, metrics, claims, enabled=scheduling.enabled, replicas=replicas
+            context.scheduled_tasks,
+            clock,
+            events,
+            metrics,
+            claims,
+            enabled=scheduling.enabled,
+            replicas=replicas,
+            is_worker=context.is_worker,
         )
 
     @bean(on_missing_component(TaskSupervisor))

@@ -120,6 +120,7 @@ class Scheduler(Lifecycle):
         claims: coordinates the nodes of a cluster; None outside of clusters.
         enabled: whether tasks run. Otherwise they are only listed.
         replicas: coordinates processes outside of clusters.
+        is_worker: whether a server may run the same application in other processes.
     """
 
     phase = 10_000  # stops first, while the components that tasks use still work
@@ -134,6 +135,7 @@ class Scheduler(Lifecycle):
         *,
         enabled: bool = True,
         replicas: Replicas | None = None,
+        is_worker: bool = False,
     ) -> None:
         self.tasks: Sequence[ScheduledTask] = ()
         self._find = tasks
@@ -141,6 +143,7 @@ class Scheduler(Lifecycle):
         self._claims = claims
         self._replicas = replicas if claims is None else None
         self._is_enabled = enabled
+        self._is_worker = is_worker
         self._timer = (
             metrics.timer("scheduled.task", "How long scheduled tasks run.", labels=("task", "outcome"))
             if metrics is not None
@@ -152,12 +155,20 @@ class Scheduler(Lifecycle):
             events.listen(Ready, lambda _: self._begin())
 
     async def start(self) -> None:
-        """Find the tasks. They run once the application is ready."""
+        """Find the tasks. They run once the application is ready.
+
+        Raises:
+            ConfigurationError: each worker of a server would run a task with `once_per_cluster`.
+        """
         self.tasks = self._find()
         shared = [task.name for task in self.tasks if task.mark.once_per_cluster]
         if shared and self._is_enabled and self._claims is None:
             self._claims = await self._replicas.join(shared) if self._replicas is not None else None
-            if self._claims is None:
+            if self._claims is None and self._is_worker:
+                message = f"every worker of this server would run {', '.join(shared)}, despite once_per_cluster"
+                action = "Set sql.url to a writable SQLite or PostgreSQL database, or run one process with `af run`."
+                raise ConfigurationError([ConfigProblem("bad-value", message, action=action, key="sql.url")])
+            if self._claims is None:  # right for a single process, and nothing shows whether there are others
                 _logger.warning(
                     "every process of this application runs %s, because once_per_cluster needs a cluster, or a "
                     "writable SQLite or PostgreSQL database in sql.url",

@@ -47,9 +47,9 @@ asgi = asgi_app(Application("shop", sources=[router, Reports]))
 
 
 @contextmanager
-def two_workers(folder: Path, settings: str) -> Iterator[Path]:
+def two_workers(folder: Path, settings: str, main: str = MAIN) -> Iterator[Path]:
     """Start uvicorn, and return its log when both workers have started or failed."""
-    (folder / "main.py").write_text(MAIN)
+    (folder / "main.py").write_text(main)
     (folder / "application.yml").write_text(settings)
     log = folder / "log.txt"
     command = [
@@ -75,6 +75,13 @@ def test_each_worker_responds_and_runs_the_schedules(tmp_path: Path) -> None:
         url = re.search(r"http://[\d.:]+", log.read_text())[0]
         asyncio.run(until(lambda: len([*tmp_path.glob("sent-*")]) == 2, timeout_s=60))
         assert (tmp_path / f"sent-{httpx.get(f'{url}/worker').json()}").exists()
+
+
+@pytest.mark.processes
+def test_workers_that_cannot_share_a_task_refuse_to_start(tmp_path: Path) -> None:
+    with two_workers(tmp_path, "app.name: shop", MAIN.replace('"1s"', '"1s", once_per_cluster=True')) as log:
+        assert re.search(r"every worker .* would run reports\.send.*Set sql\.url", " ".join(log.read_text().split()))
+    assert not [*tmp_path.glob("sent-*")]
 
 
 @pytest.mark.processes
