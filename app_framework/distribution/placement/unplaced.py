@@ -1,4 +1,4 @@
-"""Warns about tables that several nodes of a cluster have without a placement, if their rows are written.
+"""Refuses writes to tables that several nodes of a cluster have without a placement, or warns about them.
 
 Each node lists such tables in the consensus store. So every node can warn, also one that has never received a write.
 """
@@ -36,6 +36,7 @@ class TableUse:
     exempt: Collection[str] = ()  # those of declared data cubes, and those that are declared local
     beside_parts: Collection[str] = ()  # those in cubes over divided rows, which cannot have whole copies
     is_refused: bool = False  # whether only feeds may write to the others, because some table has a placement
+    is_divided: bool = False  # whether it has data cubes or query cubes, whose lookups are written node by node
 
 
 class UnplacedTables:
@@ -98,13 +99,23 @@ class UnplacedTables:
         return {name: sorted([self._node.name, *nodes]) for name, nodes in holders.items() if nodes}, written
 
     def _describe(self, table: str, nodes: list[str]) -> str:
-        names = f"{', '.join(nodes[:-1])} and {nodes[-1]}"
+        names = _join(nodes)
         if self._use.is_refused:
             state = f"its rows are never replicated between {names}, so only a feed can write to it"
         else:
             state = f"each of the nodes {names} has its own rows, and a write reaches only one of them"
         hint = advise_on_table(table, self._use, self._fed, self._database.file_sources)
         return f"Table {table!r} has no placement: {state}. {hint}."
+
+    def _apply_records(self) -> None:
+        """Refuse the writes that would reach only one of several copies, and log the warnings."""
+        holders = {} if self._use.is_divided else self._read_records()[0]
+        reasons = {}
+        for name, nodes in holders.items():
+            hint = advise_on_table(name, self._use, self._fed, self._database.file_sources)
+            reasons[name] = f"it has no placement, so a write would reach only one of the nodes {_join(nodes)}. {hint}"
+        self._database.refuse_unplaced_writes(reasons)
+        self._log_warnings()
 
     def _log_warnings(self) -> None:
         """Warn when a table without a source turns out to be on several nodes, and again when it has written rows."""
@@ -123,6 +134,7 @@ class UnplacedTables:
     def _note_view(self, view: ClusterView) -> None:
         self._members = {node.id for node in view.nodes}
         if len(self._members) < 2:  # a single node needs no record
+            self._database.refuse_unplaced_writes({})
             return
         if not self._tasks:
             self._tasks.start(self._keep_published(), "record")
@@ -130,6 +142,7 @@ class UnplacedTables:
                 self._tasks.start(self._follow_records(), "other records")
         if self._seen != (seen := (self._node.cluster_uid, view.epoch)):
             self._seen = seen
+            self._apply_records()  # at once, because a restarted node may not reach a majority
             self._due.set()
 
     async def _keep_published(self) -> None:
@@ -141,7 +154,7 @@ class UnplacedTables:
             except (ServiceUnavailableError, UserError):  # the cluster cannot decide now
                 await asyncio.sleep(RETRY_S)
                 self._due.set()
-            self._log_warnings()
+            self._apply_records()
 
     def _write_record(self, stored: Entry | None) -> bytes | None:
         if stored is not None:
@@ -151,7 +164,7 @@ class UnplacedTables:
 
     async def _follow_records(self) -> None:
         async for _ in follow_records(self._store, PREFIX):
-            self._log_warnings()
+            self._apply_records()
 
 
 def advise_on_table(table: str, use: TableUse, fed: Collection[str], loaded: Collection[str]) -> str:
@@ -162,3 +175,7 @@ def advise_on_table(table: str, use: TableUse, fed: Collection[str], loaded: Col
         return "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
     first = "Replace its `source` by `columns`, and give" if table in loaded else "Give"
     return f"{first} it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`"
+
+
+def _join(nodes: list[str]) -> str:
+    return f"{', '.join(nodes[:-1])} and {nodes[-1]}"

@@ -1,11 +1,14 @@
-"""A cluster says so if rows are written to a table that several nodes have without a placement."""
+"""A cluster refuses writes to a table that several nodes have without a placement."""
 # ruff: noqa: F811 - fixtures
+
+from functools import partial
 
 import pytest
 
 from app_framework import Application
 from app_framework.cli.cluster_text import health_code, status_lines
-from app_framework.client import AsyncCubes
+from app_framework.client import AsyncCubes, ProblemError
+from app_framework.database import Database, Insert
 from app_framework.testing import NodeStartError
 from tests.distribution.placement.placed_shop import ask, shop  # noqa: F401
 
@@ -38,29 +41,59 @@ def list_logged(caplog):
     return {each.getMessage().split("'")[1] for each in caplog.records if "has no placement" in each.getMessage()}
 
 
-def test_every_node_says_that_each_has_its_own_rows(distribution, start, shop, caplog):
+@pytest.mark.promise
+def test_a_write_that_would_reach_only_one_node_is_refused(distribution, start, shop):
     del shop["distribution"]
     notes = {"base": "notes", "cubes": {"notes": shop["schemas"]["Plans"]["cubes"]["plans"]}}
     own = {"database.tables.notes": shop["database"]["tables"]["plans"], "schemas.Notes": notes}
-    a, b, c = nodes = start({"a": own, "b": {}, "c": {}})
+    a, b = start({"a": own, "b": {}})
+    distribution.advance("1s")
     write(a, "notes")  # no other node has it
-    assert a.client.post("/cubes/plans/tables/plans/rows", json=[{"id": "x"}]).is_client_error
+    a.client.post("/database/branches", json={"name": "trial"}).raise_for_status()
+    a.client.post("/database/tables/plans/rows?branch=trial", json=[{"id": 1}]).raise_for_status()
+    for node, path, body in (
+        (a, "/database/branches/trial/fast-forward", {}),
+        (a, "/cubes/plans/tables/plans/rows", [{"id": 1}]),
+        (b, "/database/tables/plans/rows", [{"id": 1}]),
+        (b, "/database/tables/plans/delete", {"where": {}}),
+    ):
+        refused = node.client.post(path, json=body)
+        assert refused.status_code == 409, path
+        assert "only one of the nodes a and b. Give it `copies: all` in `distribution.placement`" in refused.text
+    for node in (a, b):  # as a component does
+        node.run(partial(node[Database].commit, [Insert("plans", [{"id": 1, "goal": 7}])]))
+        assert ask(node, "plans", measures=["goal"])["rows"] == [[7]]
+
+
+def test_the_refusal_lasts_while_another_member_has_the_table(distribution, start, shop):
+    del shop["distribution"]
+    a, b = start()
+    distribution.advance("1s")
+    distribution.stop(b)
+    distribution.restart(a)
+    assert a.client.post("/database/tables/plans/rows", json=[{"id": 1}]).status_code == 409
+    a.client.post("/api/cluster/deregister", json={"node": "b"}).raise_for_status()
+    distribution.advance("1s")
+    write(a, "plans")
+
+
+def test_every_node_says_that_each_has_its_own_rows(distribution, start, shop, caplog):
+    del shop["distribution"]
+    a, b, c = nodes = start(3)
     distribution.advance("1s")
     assert (list_logged(caplog), [*map(list_warnings, nodes)]) == ({"plans", "visits"}, [[]] * 3)
+    with pytest.raises(ProblemError, match="Replace its `source` by `columns`, and give it `copies: all`"):
+        c.run(c[AsyncCubes]["sales"].insert("orders", [{"id": 99}]))
 
-    write(a, "plans")
-    c.run(c[AsyncCubes]["sales"].insert("orders", [{"id": 99}]))
+    a.run(partial(a[Database].commit, [Insert("plans", [{"id": 1}])]))
+    distribution.restart(a)
     distribution.advance("1s")
-    distribution.restart(c)
-    distribution.advance("1s")
-    orders, plans = list_warnings(b)
-    assert list_warnings(a) == list_warnings(c) == [orders, plans]
+    (plans,) = list_warnings(b)
+    assert list_warnings(a) == list_warnings(c) == [plans]
     assert plans == (
         "Table 'plans' has no placement: each of the nodes a, b and c has its own rows, and a write reaches only one of"
         " them. Give it `copies: all` in `distribution.placement`, or list it in `distribution.local-tables`."
     )
-    assert "Replace its `source` by `columns`, and give it `copies: all`" in orders
-    assert list_logged(caplog) == {"orders", "plans", "visits"}
 
 
 def test_beside_a_placement_only_a_local_table_takes_writes(distribution, start, shop, caplog):

@@ -172,7 +172,7 @@ def test_nodes_share_one_copy_of_sqlite_and_have_their_own_analytic_files(
     project: Path, distribution: DistributionTestHelper
 ) -> None:
     create_sales(Path("data/a.duckdb"))
-    Path("application.yml").write_text(CUBE + "sql.url: sqlite:///data/shop.db")
+    Path("application.yml").write_text(CUBE + "sql.url: sqlite:///data/shop.db\ndistribution.local-tables: [sales]")
     before = read_files(project)
     a, b = distribution.cluster(app, nodes=2)
     assert [each.client.delete("/orders").json() for each in (a, b)] == [["rum", "tea"], []]
