@@ -20,6 +20,7 @@ _RETRIES = "`@sql.transactional(retries=3)`"
 _SESSION = "`sqlalchemy.ext.asyncio.AsyncSession`, with the setting `sql.url`"
 _CORS = "the setting `server.cors.allowed-origins`"
 _SCAN = '`Application(scan="shop")`'
+_NO_EFFECT = "Remove it. It had no effect."
 _NAMED = '`Annotated[Type, Named("name")]`, which selects `@component(name="name")`'
 
 NAMES: Mapping[str, str] = {
@@ -196,8 +197,16 @@ SCOPES: Mapping[str, str] = {
 DATA_KEYS: Mapping[str, str] = {"joins join relationships relations foreign-keys": "database.references"}
 """Our keys for foreign ones at any depth of the sections `database` and `schemas`."""
 
+REMOVED_SETTINGS: Mapping[str, str] = {
+    "security.doors": "Write security.access-rules instead of security.doors.",
+    "security.oidc.token-names": "Move the data that is stored under a client's name, or set security.oidc.name-claim.",
+    "studio.max-connections": "Write server.streams.max-connections instead of studio.max-connections.",
+    **dict.fromkeys(("studio.workers", "studio.max-message-size"), _NO_EFFECT),
+    **{f"olap.aggregates.{name}": _NO_EFFECT for name in ("tile-memory", "flat-rows", "flat-memory")},
+}
+"""Advice for our former keys. A similar key would be wrong advice, and an ignored variable would drop access rules."""
+
 SETTINGS: Mapping[str, str] = {
-    "security.doors": "security.access-rules",
     "application.name": "app.name",
     "profiles.active": "app.profiles.active",
     "profiles.include": "app.profiles.include",

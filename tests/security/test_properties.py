@@ -93,6 +93,17 @@ def test_rules_under_another_key_stop_the_start_and_name_the_right_one() -> None
     assert "Write security.access-rules instead of security.doors" in found
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize("name", ["APP_SECURITY_DOORS", "APP_SECURITY_DOORS_0_PATH"])
+def test_rules_in_a_former_variable_stop_the_start(name: str) -> None:
+    failure = runner.yaml("app.config.unknown: warn").environ({name: "[{path: /orders, role: admin}]"}).fails()
+    assert "Write security.access-rules instead of security.doors" in f"{failure.description}{failure.action}"
+
+
+def test_a_removed_key_gets_its_upgrade_step() -> None:
+    assert "or set security.oidc.name-claim" in mistakes("security.oidc.token-names: client")
+
+
 def test_a_short_password_is_taken_with_a_word_about_it(caplog: pytest.LogCaptureFixture) -> None:
     """On a laptop it will do."""
     with (

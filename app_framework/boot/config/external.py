@@ -87,10 +87,15 @@ def variables(
     if not prefix or canonical.shape.open:
         return External(source)
     unowned = {name: key for name in unknown if (key := _find_unowned_key(name.removeprefix(prefix), canonical.shape))}
-    unbound = [(name, near_variables(name, prefix, canonical.shape, below)) for name in unknown if name not in unowned]
+    problems = (
+        _find_removed_variable(name, prefix, origin_of(name))
+        or _describe_unknown_variable(name, near_variables(name, prefix, canonical.shape, below), origin_of(name))
+        for name in unknown
+        if name not in unowned
+    )
     return External(
         source,
-        tuple(_describe_unknown_variable(name, near, origin_of(name)) for name, near in unbound if near),
+        tuple(filter(None, problems)),
         (
             *(describe_unowned_variable(name, key, origin_of(name)) for name, key in unowned.items()),
             *(
@@ -113,9 +118,12 @@ def resembles_setting(name: str, prefix: str, shape: Shape, below: ConfigValue) 
 
 def _find_unowned_key(name: str, root: Shape) -> str | None:
     """Return the section of a missing starter to which a variable belongs. Its name is given without the prefix."""
-    fitting = [key for key in OWNERS if re.match(re.sub("[-.]", "_*", key) + "(_|$)", name, re.IGNORECASE)]
-    key = max(fitting, key=len, default=None)
+    key = max((key for key in OWNERS if _begins_with_key(name, key)), key=len, default=None)
     return key if key and root.at(segments(key)) is None else None
+
+
+def _begins_with_key(name: str, key: str) -> bool:
+    return re.match(re.sub("[-.]", "_*", key) + "(_|$)", name, re.IGNORECASE) is not None
 
 
 def find_service_links(environ: Mapping[str, str], prefix: str) -> dict[str, str]:
@@ -256,7 +264,20 @@ def _describe_service_link(name: str) -> ConfigProblem:
     return ConfigProblem("service-link", message, Origin(f"environment variable {name}"), action=action)
 
 
-def _describe_unknown_variable(name: str, near: tuple[str, ...], origin: Origin) -> ConfigProblem:
+def _find_removed_variable(name: str, prefix: str, origin: Origin) -> ConfigProblem | None:
+    from app_framework._internal.foreign_names import REMOVED_SETTINGS
+
+    for key, advice in REMOVED_SETTINGS.items():
+        if _begins_with_key(name.removeprefix(prefix), key):
+            return ConfigProblem(
+                "unknown-key", f"{name} sets {key}, which no longer exists", origin, (), advice, key=key
+            )
+    return None
+
+
+def _describe_unknown_variable(name: str, near: tuple[str, ...], origin: Origin) -> ConfigProblem | None:
+    if not near:  # it belongs to other code
+        return None
     in_file = origin.line is not None
     remove = "remove" if in_file else "unset"
     action = f"Rename it to {near[0]}, or {remove} {name}."

@@ -482,9 +482,11 @@ def unknown_key(
     key: str, shape: Shape, path: KeyPath, origin: Origin | None, root: Shape, below: Iterable[str] = ()
 ) -> ConfigProblem:
     """Return the problem for a key that the models at its place do not have. `below` are the keys that it contains."""
-    from app_framework._internal.foreign_names import DATA_KEYS, find_advice, find_setting
+    from app_framework._internal.foreign_names import DATA_KEYS, REMOVED_SETTINGS, find_advice, find_setting
 
     problem = _describe_unknown(key, shape, path, origin, root)
+    if advice := find_advice(REMOVED_SETTINGS, problem.key):
+        return replace(problem, near=(), action=advice)
     is_about_data = path[0] in ("database", "schemas") if path else "database" in root.fields
     if is_about_data and (meant := find_advice(DATA_KEYS, key)):
         return replace(problem, near=(), action=f"Write {meant} instead of {problem.key}.")
