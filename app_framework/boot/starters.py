@@ -220,6 +220,8 @@ def _find_framework_requirement(requirements: Iterable[str]) -> str:
     for text in requirements:
         if _SEPARATOR.sub("-", text).lower().startswith(FRAMEWORK):  # others need not be valid, and parsing takes time
             requirement = Requirement(text)
+            if requirement.marker is not None and not requirement.marker.evaluate({"extra": ""}):
+                continue
             if requirement.specifier and _SEPARATOR.sub("-", requirement.name).lower() == FRAMEWORK:
                 return ",".join(sorted(map(str, requirement.specifier), reverse=True))  # the lower bound first
     return ""

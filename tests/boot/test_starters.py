@@ -48,6 +48,13 @@ def test_every_broken_starter_is_named_with_the_fix(site: Site, golden: GoldenFi
     golden("starters.txt", analysis.to_text())
 
 
+@pytest.mark.parametrize("marker", ['python_version < "3.9"', 'extra == "next"'])
+def test_a_range_of_versions_that_does_not_apply_is_ignored(site, marker) -> None:
+    site.module("acme_starter", ACME)
+    site.install("acme-starter", "acme = acme_starter:AcmeAutoConfiguration", requires=f"app-framework>=7; {marker}")
+    assert [auto.distributions for auto in site.discover().auto_configurations] == [("acme-starter",)]
+
+
 def test_a_starter_for_an_earlier_minor_version_is_refused(site) -> None:
     site.module("acme_starter", ACME)
     site.install("acme-starter", "acme = acme_starter:AcmeAutoConfiguration", requires="App_Framework (>=0.1,<0.2)")
