@@ -15,7 +15,8 @@ from typing import Any, NoReturn, TypeVar, cast
 F = TypeVar("F", bound=Callable[..., Any])
 
 _ROOT = "app_framework"
-_PACKAGES = (_ROOT, *(f"{_ROOT}.{name}" for name in ("boot", "web", "sql", "messaging", "security", "testing")))
+_NAMES = ("boot", "web", "sql", "messaging", "security", "testing", "client", "olap", "database", "documents")
+_PACKAGES = (_ROOT, *(f"{_ROOT}.{name}" for name in _NAMES))
 """The packages whose names users look for in one of the others."""
 
 
