@@ -121,7 +121,9 @@ def test_the_overview_compares_each_figure_until_its_own_end(tmp_path: Path, pag
         url = context.addresses["http"]
         period = {"range": {"from": "2024-01-01", "to": "2024-12-31"}, "compare": "year"}
         open_overview(page, url, period=period)
-        expect(tile(page, "sold").get_by_test_id("change")).to_have_text("+50.9% vs. 1,610 Data ends on Jun 10, 2024")
+        expect(tile(page, "sold").get_by_test_id("change")).to_have_text(
+            "+50.9% vs. 1,610 Data ends on Jun 10, 2024 Why?"
+        )
         expect(tile(page, "sold").locator(".up.better")).to_be_visible()
         expect(tile(page, "late").locator(".up.worse")).to_have_text("+25.0 pp")
         open_overview(page, url, measures=["late_pct"], period=period)

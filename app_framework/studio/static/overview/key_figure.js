@@ -58,7 +58,7 @@ export class KeyFigure {
     const offer = (shown) => (this.explain && figure.hasReasons && !shown.reason && shown.now !== null && shown.before !== null ? [" ", el("button", { type: "button", class: "why", "aria-haspopup": "dialog", "aria-label": `Why did ${field.caption} change?`, onclick: () => this.explain(field, shown) }, "Why?")] : []);
     this.number.textContent = writerOf(field)(total) || "\u2013";
     this.number.style.setProperty("--letters", Math.max(8, this.number.textContent.length));
-    this.change.replaceChildren(...(change ? [...describeChange(change, field), ...offer(change)] : latest ? [say("Overall")] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []));
+    this.change.replaceChildren(...(change ? describeChange(change, field) : latest ? [say("Overall")] : []), ...(end ? [" ", el("span", { class: "caveat" }, end)] : []), ...(change ? offer(change) : []));
     this.latest.replaceChildren(...(latest ? [...describeLatest(latest, field), ...offer(latest)] : []));
     this.master.replaceChildren(...(figure.versusMaster ? describeChange(figure.versusMaster, field) : []));
     this.trend.hidden = periods.length < 2;
