@@ -136,15 +136,16 @@ def test_the_page_runs_nothing_that_is_not_ours(client: Client) -> None:
 
 @pytest.mark.slow
 def test_the_page_is_small(client: Client) -> None:
-    """With all files that its table waits for, at most 216 kB.
+    """With all files that its table waits for, at most 217 kB.
 
     Vectors and branches need 7, labels 5, translations 5, and the code for parts, gaps and embedded frames about 5.
     Formats as in spreadsheets, and leaving out the running totals that the node refuses, need 2.
     Retrying scripts needs 2, and so do the states of the head after an ended session or an outage.
+    Reloading the partial result of another process needs a few hundred bytes.
     """
     page = client.get("/studio/cubes/sales")
     files = set(re.findall(r'(?:src|href)="(/assets/[^"]+)"', page.text))
-    assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 216_000
+    assert len(page.content) + sum(len(client.get(file).content) for file in files) <= 217_000
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from websockets.sync.client import connect
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.security.autoconfigure import SecurityAutoConfiguration
-from app_framework.security.password import PasswordHash
+from app_framework.security.password import PlainPassword
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.autoconfigure import WebAutoConfiguration
 
@@ -60,7 +60,7 @@ def test_a_large_message_of_a_follower_is_refused() -> None:
 @pytest.mark.parametrize(("size", "checks"), [(1, 3), (2, 2)])
 def test_only_so_many_verified_passwords_are_cached(size: int, checks: int, monkeypatch: pytest.MonkeyPatch) -> None:
     checked = []
-    monkeypatch.setattr(PasswordHash, "matches", lambda _, password: checked.append(password) or True)
+    monkeypatch.setattr(PlainPassword, "matches", lambda _, password: checked.append(password) or True)
     users = {name: {"password": name * 5, "roles": ["reader"]} for name in ("ana", "bob")}
     runner = CUBE.auto(SecurityAutoConfiguration).properties({"security": {"users": users, "cache-size": size}})
     with runner.run() as context, Client(context) as client:
