@@ -125,6 +125,7 @@ def start_cluster(distribution: DistributionTestHelper, backups: Path) -> tuple[
     settings = SHOP | {
         "documents.databases": {"Shop": {"replication-factor": 3, "indexes": {"Orders": ["value"]}}},
         "database.path": "shop.duckdb",
+        "distribution.local-tables": ["sales"],
         "backup": {"to": str(backups), "full": "* * * * *", "incremental": "", "keep": "1s"},
     }
     nodes = distribution.cluster(Application("shop"), properties=settings)

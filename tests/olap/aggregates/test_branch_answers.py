@@ -15,6 +15,7 @@ from app_framework.database import Database, DatabaseLimits, Delete, Insert, Sou
 from app_framework.database.commits import key_index
 from app_framework.database.model.keys import with_keys
 from app_framework.database.versions import branches, hidden_keys
+from app_framework.files.settings import FileSettings
 from app_framework.olap import Cube, CubeDefinition, CubeQuery
 from app_framework.olap.optimizer import statistics
 from tests.olap.aggregates.live_shop import COLUMNS, DIMENSIONS, LEVELS, MEASURES, REFERENCES, TABLES, LiveShop
@@ -64,7 +65,8 @@ def test_results_of_branches(seed: int, tmp_path: Path, monkeypatch: pytest.Monk
     for place, first in enumerate(shop.fill()):
         model["master"].insert(first)
         csv.write_csv(pa.Table.from_pylist(first.rows), file := tmp_path / f"{first.table}.csv")
-        tables[place] = replace(tables[place], source=Source.of(csv=file))
+        # Of two equal huge numbers, each looks like the sum of all other rows.
+        tables[place] = replace(tables[place], source=Source.of(csv=file, settings=FileSettings(skip_totals=False)))
     limits = DatabaseLimits(threads=1, versions_kept=2)
     for _ in range(2):
         with Database.open(tmp_path / "a.duckdb", tables=tables, references=REFERENCES, limits=limits) as database:
