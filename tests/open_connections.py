@@ -26,7 +26,7 @@ class OpenConnections:
         patch.setattr(BaseSelectorEventLoop, "close", look_and_close)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_teardown(self) -> Generator[None, None, None]:
+    def pytest_runtest_teardown(self) -> Generator[None]:
         """After the fixtures, which may have loops of their own."""
         yield
         left, self._left[:] = tuple(self._left), ()

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 90
     # .ci/run installs Debian's packages as root. The tests kill nodes, whose children an init process must collect.
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --init --shm-size=1g
     env:
       DEBIAN_FRONTEND: noninteractive
@@ -34,10 +34,8 @@ jobs:
           persist-credentials: false
       - name: Let root use the runner's clone
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Install micromamba, which provides the newest Python
-        if: matrix.part == 'installed'
-        uses: mamba-org/setup-micromamba@v2
+      - if: matrix.part == 'check'
+        uses: actions/setup-node@v4
         with:
-          init-shell: none
-          micromamba-binary-path: /usr/local/bin/micromamba
+          node-version: 26
       - run: .ci/run ${{ matrix.part }}

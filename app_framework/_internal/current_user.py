@@ -92,5 +92,5 @@ def _keep_user_from_new_threads() -> None:
     threading.Thread.start = start_without_user  # type: ignore[method-assign, assignment]
 
 
-if getattr(sys.flags, "thread_inherit_context", False):  # an option of Python 3.14, and on in free-threaded builds
+if sys.flags.thread_inherit_context:  # an option of Python, which is on in free-threaded builds
     _keep_user_from_new_threads()

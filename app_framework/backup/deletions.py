@@ -53,7 +53,7 @@ def explain_deletion(repository: BackupRepository, item: BackupItem, until: date
                 continue
             try:
                 is_deleted = until is None or datetime.fromisoformat(json.loads(data)["time"]) <= until
-            except (ValueError, TypeError, KeyError):
+            except ValueError, TypeError, KeyError:
                 raise DamagedBackupError(sentinel, f"{MANIFEST} cannot be read") from None
             if is_deleted:
                 command = (

@@ -83,7 +83,7 @@ class NodeInstallation:
     def _read(self) -> Installation | None:
         try:
             return Installation.parse(self._file.read_bytes())
-        except (FileNotFoundError, ValueError, TypeError):  # a new id is safe, because it expires no backup
+        except FileNotFoundError, ValueError, TypeError:  # a new id is safe, because it expires no backup
             return None
 
     def _create(self) -> Installation:

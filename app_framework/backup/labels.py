@@ -57,7 +57,7 @@ class Label:
             stored = json.loads(data)
             if all(type(stored[name]) is kind for name, kind in _STORED.items()):
                 return replace(self, **{name: stored[name] for name in _STORED})
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             pass
         return replace(self, is_damaged=True)
 

@@ -17,8 +17,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.files.disk import replace_file
 from app_framework._internal.files.recovery import ClusterInstallation, PendingRestore
@@ -312,5 +311,5 @@ def _read_state(file: Path) -> RestoreState | None:
         return RestoreState(**json.loads(file.read_bytes()))
     except FileNotFoundError:
         return None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise RecoveryError(f"{file} is damaged.", _BEGIN_AGAIN) from None

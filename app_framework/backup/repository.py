@@ -279,7 +279,7 @@ class BackupRepository:
                     self.storage.address, "a newer app-framework made its backups; update this one"
                 )
             return Backup(kind, name, id_, **manifest)
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             raise DamagedBackupError(f"{kind}/{name}/{id_}", f"{MANIFEST} cannot be read") from None
 
     def read_undamaged(self, kind: str, name: str, id_: str) -> Backup | None:

@@ -17,9 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
-from typing import Any, Protocol
-
-from typing_extensions import override
+from typing import Any, Protocol, override
 
 from app_framework._internal.system.durability import sync
 from app_framework.backup.errors import BackupAddressError

@@ -225,7 +225,7 @@ class Application:
             try:
                 process_end.run(runner, _serve(context, ready_file, signals, before_start))
                 code = context.exit_code
-            except (KeyboardInterrupt, asyncio.CancelledError):
+            except KeyboardInterrupt, asyncio.CancelledError:
                 code = 128 + signals.number
             except Exception as error:
                 _report(context, error, debug, report or sys.stderr.write)

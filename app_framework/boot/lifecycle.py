@@ -391,12 +391,12 @@ class LifecycleRunner:
             case _:
                 return made
 
-    def _enter(self, name: str, generator: Generator[Any, None, None]) -> Any:
+    def _enter(self, name: str, generator: Generator[Any]) -> Any:
         value = next(generator)
         self._finalizers.append(_Finalizer(name, lambda: _leave(generator), self._stop_timeout_s))
         return value
 
-    async def _enter_async(self, name: str, generator: AsyncGenerator[Any, None]) -> Any:
+    async def _enter_async(self, name: str, generator: AsyncGenerator[Any]) -> Any:
         value = await anext(generator)
         self._finalizers.append(_Finalizer(name, lambda: _leave_async(generator), self._stop_timeout_s))
         return value
@@ -476,12 +476,12 @@ def _raise_blocked(frame: FrameType | None) -> None:
         frame = frame.f_back
 
 
-def _leave(generator: Generator[Any, None, None]) -> None:
+def _leave(generator: Generator[Any]) -> None:
     for _ in generator:
         raise RuntimeError("a factory must yield once")
 
 
-async def _leave_async(generator: AsyncGenerator[Any, None]) -> None:
+async def _leave_async(generator: AsyncGenerator[Any]) -> None:
     async for _ in generator:
         raise RuntimeError("a factory must yield once")
 

@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import ast
 import inspect
-import linecache
 import os
 import re
 import sys
 import types
 import typing
-import weakref
-from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, TypeVar
 
 from app_framework.boot.autowiring.forms import is_union
-
-_LINES: weakref.WeakKeyDictionary[type, int] = weakref.WeakKeyDictionary()
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,8 +54,8 @@ def locate(target: object) -> Origin:
     subject = target if isinstance(target, type | types.ModuleType) else type(target)
     try:
         source = inspect.getsourcefile(subject)
-        line = _find_class_line(subject, source) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
-    except (OSError, TypeError):
+        line = _find_class_line(subject) if isinstance(subject, type) else inspect.getsourcelines(subject)[1]
+    except OSError, TypeError:
         return Origin(f"{subject.__module__}.{subject.__qualname__}" if isinstance(subject, type) else str(subject))
     return locate_line(source or "?", max(line, 1))
 
@@ -86,36 +80,12 @@ def type_name(provided: Any) -> str:
     return re.sub(r"\b(?:\w+\.|<locals>\.)+(?=\w)", "", str(provided))
 
 
-def _find_class_line(cls: type, filename: str | None) -> int:
-    """Return the first line of a class. Before Python 3.13, `inspect` parses the whole file again for each one."""
-    if cls not in _LINES:
-        linecache.checkcache(filename or "")
-        lines = [] if "__firstlineno__" in vars(cls) else linecache.getlines(filename or "")
-        line = _index_classes("".join(lines)).get(cls.__qualname__) if lines else inspect.getsourcelines(cls)[1]
-        if line is None:
-            raise OSError(f"{filename} does not define {cls.__qualname__}")
-        _LINES[cls] = line
-    return _LINES[cls]
-
-
-@lru_cache(maxsize=64)
-def _index_classes(source: str) -> dict[str, int]:
-    """Return the first line of each class of a module, by qualified name."""
-
-    def walk(parent: ast.AST, prefix: str) -> Iterator[tuple[str, int]]:
-        for node in ast.iter_child_nodes(parent):
-            if isinstance(node, ast.ClassDef):
-                yield prefix + node.name, (node.decorator_list[0] if node.decorator_list else node).lineno
-                yield from walk(node, f"{prefix}{node.name}.")
-            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                yield from walk(node, f"{prefix}{node.name}.<locals>.")
-            elif not isinstance(node, ast.expr):
-                yield from walk(node, prefix)
-
-    try:
-        return dict(reversed([*walk(ast.parse(source), "")]))
-    except SyntaxError:  # the file is being edited
-        return {}
+def _find_class_line(cls: type) -> int:
+    """Return the first line of a class. `inspect` would also read its body."""
+    line: int | None = vars(cls).get("__firstlineno__")
+    if line is None:
+        raise OSError(f"no statement defines {cls.__qualname__}")
+    return line
 
 
 def locate_line(filename: str, line: int) -> Origin:

@@ -53,7 +53,7 @@ class ProcessEnd:
         """Run the application until it has stopped, or its stop is given up."""
         try:
             runner.run(work)
-        except (RuntimeError, _StopGivenUp):  # the first says that the loop was stopped
+        except RuntimeError, _StopGivenUp:  # the first says that the loop was stopped
             if not self.is_given_up:
                 raise
         finally:

@@ -95,7 +95,7 @@ def editable_folder(distribution: Distribution) -> Path | None:
     return Path(unquote(url.path)) if editable and url.scheme == "file" else None
 
 
-PYTHON_MIN = (3, 11)
+PYTHON_MIN = (3, 14)
 
 
 def installation_findings(distributions: Iterable[Distribution] | None = None) -> Iterator[Finding]:
@@ -385,7 +385,7 @@ def time_zone_finding(zone: str | None = None) -> Finding:
     if name and not name.startswith("/"):
         try:
             zoneinfo.ZoneInfo(name)
-        except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):  # the name of a folder is an OSError
+        except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:  # the name of a folder is an OSError
             text = f"TZ={zone} is not in the time zone database"
             return warn("time zone", text, "Use a name such as TZ=Europe/Paris, or unset TZ.")
     return ok("time zone", name or time.tzname[0])

@@ -60,7 +60,7 @@ def _is_ours(path: Path) -> bool:
     """
     try:
         document = json.loads(path.read_text(encoding="utf-8"))
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return True
     return isinstance(document, dict) and any(str(key).lower() in _IDENTIFYING_KEYS for key in document)
 

@@ -11,8 +11,7 @@ import zipfile
 from collections.abc import Iterable, Iterator
 from os import PathLike
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 import app_framework
 from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, STARTER

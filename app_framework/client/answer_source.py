@@ -72,7 +72,7 @@ class AnswerSource:
         def list_members(level: str) -> list[Any]:
             try:
                 return complete(self._blocking.members(level, limit=MEMBERS_MAX, unavailable="partial"))
-            except (UserError, BlockedLoopError):  # a user may have no right to list members
+            except UserError, BlockedLoopError:  # a user may have no right to list members
                 return list(answer[level])
 
         return ChartModel(fields, list_members, " \u00b7 ".join(words), notes)

@@ -82,7 +82,7 @@ def run_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
         raise
 
 
-def iterate(run: Run, opened: Callable[[], AsyncIterator[T]]) -> Generator[T, None, None]:
+def iterate(run: Run, opened: Callable[[], AsyncIterator[T]]) -> Generator[T]:
     """Yield the values of an asynchronous generator in an ordinary function.
 
     Args:
@@ -111,7 +111,7 @@ async def _close(generator: Any) -> None:
     await generator.aclose()
 
 
-async def in_thread(values: Iterable[T]) -> AsyncGenerator[T, None]:
+async def in_thread(values: Iterable[T]) -> AsyncGenerator[T]:
     """Yield the values of an ordinary iterable, which may take long, and keep the event loop free."""
     remaining = iter(values)
     while (value := await asyncio.to_thread(next, remaining, None)) is not None:

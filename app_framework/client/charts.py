@@ -142,7 +142,7 @@ class _Chart:
         try:
             month = known.get("month") or known.get("quarter", 1) * 3 - 2
             day = datetime(known["year"], month, known.get("day", 1))  # noqa: DTZ001
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
         return day.date().isoformat() if all(members) else None
 

@@ -21,10 +21,10 @@ RETRY_S, RETRY_MAX_S = 0.2, 5.0
 
 async def continued(
     name: str,
-    opened: Callable[[], AsyncGenerator[T, None]],
+    opened: Callable[[], AsyncGenerator[T]],
     tolerated_errors: type[Exception] | tuple[()] = (),
     describe_loss: Callable[[Exception], T] | None = None,
-) -> AsyncGenerator[T, None]:
+) -> AsyncGenerator[T]:
     """Yield the values of a stream, which is opened again when it is lost, until it ends without an error.
 
     Args:

@@ -447,7 +447,7 @@ class FailoverClient:
             async with asyncio.timeout(timeout_s):
                 response = await self._send(Request("GET", self.topology_path), Attempt(url, timeout_s))
             self.learn(self._topology_in(response, url))
-        except (TimeoutError, NodeFailedError):
+        except TimeoutError, NodeFailedError:
             return None
         except ProblemError:  # the node is alive, and the request that follows gets the same problem
             pass

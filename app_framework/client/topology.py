@@ -176,5 +176,5 @@ def _read_topology(path: Path) -> NodeTopology | None:
         revision = int(document["revision"])
         id_ = str(document.get("id") or "")
         return NodeTopology(str(document["name"]), revision, members, others, aliases, id_)
-    except (OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError, UserError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError, UserError:
         return None

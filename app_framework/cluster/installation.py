@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.files.recovery import ClusterInstallation
 from app_framework.cluster.errors import NoQuorumError

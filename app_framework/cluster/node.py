@@ -6,9 +6,7 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, TypeVar, override
 
 from app_framework._internal.concurrency.context_variables import keep_context
 from app_framework._internal.features import ClusterFeatures, Feature

@@ -12,9 +12,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, TypeVar, override
 
 from app_framework.cluster.errors import NoQuorumError, StoreMovedError, UnknownOutcomeError
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry, FollowedStore
@@ -63,7 +61,7 @@ class NodeConsensusStore(FollowedStore):
     async def read(self, keys: Sequence[str]) -> tuple[Entry | None, ...]:
         return await self._with(lambda store: store.read(keys))
 
-    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change]:
         """Yield the changes of the node's copy of the store; see `StoreFollower.watch`.
 
         In another cluster the watch begins again, because that store has its own revisions.

@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework._internal.files.disk import measure_with_logs
 from app_framework._internal.files.inventory import create_file_id

@@ -13,9 +13,8 @@ import logging
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta
+from typing import override
 from zlib import crc32
-
-from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.tabular.datatype import DataType

@@ -14,9 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date
 from functools import partial
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.tabular.quoting import quote

@@ -103,7 +103,7 @@ async def _list_result_warnings(cube: QueryCube) -> list[ResultWarning]:
     """Return the warnings that results may have. Comparisons are cached, so this is cheap while nothing changes."""
     try:
         warnings = await cube.list_warnings(WARNINGS_TIMEOUT_S)
-    except (UserError, FrameworkError):  # the cube is stopped, or the nodes are busy
+    except UserError, FrameworkError:  # the cube is stopped, or the nodes are busy
         return []
     return [
         {**warning, "members": {n: own[:MEMBERS_SHOWN_MAX] for n, own in warning["members"].items()}}

@@ -30,7 +30,7 @@ def position_of(database: DocumentDatabase) -> ChangeVector:
 
 async def changes_after(
     database: DocumentDatabase, position: ChangeVector, *, idle_s: float
-) -> AsyncGenerator[tuple[list[DocumentChange], ChangeVector], None]:
+) -> AsyncGenerator[tuple[list[DocumentChange], ChangeVector]]:
     """Yield the changes after a position as they happen, with the position after them.
 
     Args:

@@ -94,7 +94,7 @@ class DatabaseSupervisor:
         requested_s = self._clock.monotonic_s()
         try:
             replicas = await request_report(self._messenger, node)
-        except (MessengerError, RemoteError):
+        except MessengerError, RemoteError:
             return  # its silence is what the supervisor decides from
         if node in self._reports:
             self._former[node] = self._reports[node]

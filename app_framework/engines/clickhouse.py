@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from threading import Lock
-from typing import Any
+from typing import Any, override
 from urllib.parse import parse_qs, urlsplit
 
 import clickhouse_connect
@@ -17,7 +17,6 @@ import pyarrow as pa
 from clickhouse_connect.driver.exceptions import ClickHouseError, OperationalError
 from clickhouse_connect.driver.httputil import check_env_proxy, get_pool_manager
 from sqlglot import exp
-from typing_extensions import override
 
 from app_framework._internal.system.authorities import create_system_context, describe_certificate_error
 from app_framework._internal.tabular.errors import EngineError

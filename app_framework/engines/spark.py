@@ -9,12 +9,11 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from threading import Event, Lock, Timer
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, override
 from urllib.parse import quote
 from uuid import uuid4
 
 from sqlglot import exp
-from typing_extensions import override
 
 from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.result_size import check_size, find_transfer_limit

@@ -13,8 +13,7 @@ from contextlib import suppress
 from datetime import UTC, date, datetime
 from fnmatch import fnmatchcase
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.files.data_files import Evidence, delete_data
 from app_framework._internal.system.files import is_own_file

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import gzip
 import shutil
-import sys
 import zlib
-from importlib import import_module
+from compression import zstd
 from pathlib import Path
-from typing import IO, Any, Literal, cast
+from typing import IO, Literal, cast
 
 from app_framework.files.errors import FileRefusedError
 
@@ -60,7 +59,7 @@ def unpacked(path: Path, folder: Path, *, file: str = "", bytes_max: int | None 
                 if written.tell() + len(piece) > limit:
                     raise UnpackedTooLargeError(limit, file)
                 written.write(piece)
-    except (OSError, EOFError, zlib.error, _import_zstd().ZstdError) as error:
+    except (OSError, EOFError, zlib.error, zstd.ZstdError) as error:
         raise FileRefusedError(f"the {compression} file is damaged: {error}", file=file) from None
     return target
 
@@ -68,8 +67,4 @@ def unpacked(path: Path, folder: Path, *, file: str = "", bytes_max: int | None 
 def _opened(path: Path, compression: Compression) -> IO[bytes]:
     if compression == "gzip":
         return cast("IO[bytes]", gzip.open(path))
-    return cast("IO[bytes]", _import_zstd().open(path))
-
-
-def _import_zstd() -> Any:
-    return import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
+    return cast("IO[bytes]", zstd.open(path))

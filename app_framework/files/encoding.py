@@ -99,7 +99,7 @@ def is_utf_8(path: Path) -> bool:
 def _known(encoding: str) -> str:
     try:
         found = codecs.lookup(encoding)
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         found = None
     # Python also has encodings that are not character sets.
     if found is None or found.name in NOT_OF_FILES or not found._is_text_encoding:

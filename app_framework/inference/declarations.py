@@ -82,6 +82,6 @@ def read_file_declarations(table: Table) -> Declarations:
                 column.name for column in declaring if getattr(column.type, "ordered", getattr(column.type, "tz", None))
             ]
             first = next(file.iter_batches(1, columns=names), None) if names else None
-    except (pyarrow.ArrowException, OSError):  # the engine has read a file that Arrow cannot, so Arrow did not write it
+    except pyarrow.ArrowException, OSError:  # the engine has read a file that Arrow cannot, so Arrow did not write it
         return Declarations()
     return Declarations() if first is None else read_declarations(pyarrow.table(first))

@@ -10,9 +10,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import override
 from urllib.parse import urlencode
-
-from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again
 from app_framework._internal.recent import RecentValues

@@ -11,10 +11,8 @@ import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 from urllib.parse import urlencode
-
-from typing_extensions import override
 
 from app_framework.login.claims import ClaimMapping, merge_user_info
 from app_framework.login.errors import ProviderAwayError, describe_refusal

@@ -88,7 +88,7 @@ class SessionKey:
             return None
         try:
             return json.loads(urlsafe_b64decode(text + "=" * (-len(text) % 4)))
-        except (ValueError, BinasciiError):
+        except ValueError, BinasciiError:
             return None
 
     def word(self, purpose: str, text: str) -> str:

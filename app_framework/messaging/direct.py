@@ -163,7 +163,7 @@ class DirectStreams:
         try:
             async with asyncio.timeout(CLAIM_TIMEOUT_S):
                 claim = await reader.readexactly(CLAIM_BYTES)
-        except (TimeoutError, asyncio.IncompleteReadError):
+        except TimeoutError, asyncio.IncompleteReadError:
             return None
         if claim[: len(MAGIC)] != MAGIC:
             return None
@@ -246,7 +246,7 @@ async def _send_error(error: Exception, writer: asyncio.StreamWriter) -> None:
 
 async def download_directly(
     ticket: bytes, *, timeout_s: float, idle_s: float, tls: TlsFiles | None = None
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Download the payload that belongs to a ticket of `DirectStreams`.
 
     Args:
@@ -352,7 +352,7 @@ async def _read_error(reader: asyncio.StreamReader, address: str) -> Exception:
     try:
         body = json.loads(await reader.readexactly(length))
         return RemoteError(address, str(body["code"]), str(body["detail"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return StreamBrokenError(address, "the producer failed and gave no reason")
 
 

@@ -168,7 +168,7 @@ class Messenger:
         window_bytes: int | None = None,
         idle_s: float | None = None,
         headers: Mapping[str, str] = NO_HEADERS,
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Send a request to the service of a subject, and yield its response while it is produced.
 
         The request is sent with the first iteration. To stop early, call ``aclose`` (or use `contextlib.aclosing`),
@@ -188,7 +188,7 @@ class Messenger:
         """
         idle_s = self.limits.idle_s if idle_s is None else idle_s
 
-        def download(ticket: bytes, left_s: float) -> AsyncGenerator[bytes, None]:
+        def download(ticket: bytes, left_s: float) -> AsyncGenerator[bytes]:
             return self.claim(ticket, timeout_s=left_s, idle_s=idle_s)
 
         return request_stream(
@@ -273,7 +273,7 @@ class Messenger:
 
     async def claim(
         self, ticket: bytes, *, timeout_s: float = 60.0, idle_s: float | None = None
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Download the bytes that belong to a ticket.
 
         Raises:

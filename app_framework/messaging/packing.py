@@ -37,9 +37,7 @@ class Packing:
             size += len(piece)
         return self.ticket + await messenger.offer(_iterate_pieces(chain(begun, following)))
 
-    async def unpack(
-        self, messenger: Messenger, message: bytes, *, timeout_s: float = 30.0
-    ) -> AsyncGenerator[bytes, None]:
+    async def unpack(self, messenger: Messenger, message: bytes, *, timeout_s: float = 30.0) -> AsyncGenerator[bytes]:
         """Yield the payload of a message in pieces.
 
         Raises:

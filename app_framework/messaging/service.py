@@ -321,7 +321,7 @@ async def _collect(chunks: AsyncIterator[bytes], limit_bytes: int) -> bytes:
     return b"".join(parts)
 
 
-async def _wrap_in_generator(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
+async def _wrap_in_generator(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes]:
     """Return any iterator as a generator, which has `aclose`."""
     try:
         async for chunk in chunks:

@@ -32,7 +32,7 @@ from app_framework.messaging.wire import (
     write_timeout,
 )
 
-Download = Callable[[bytes, float], AsyncGenerator[bytes, None]]
+Download = Callable[[bytes, float], AsyncGenerator[bytes]]
 """A function that downloads the payload for a ticket within a number of seconds."""
 
 
@@ -46,7 +46,7 @@ async def request_stream(
     idle_s: float,
     headers: Mapping[str, str],
     download: Download,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Send a request, and yield its streamed response. Closing the generator stops the producer."""
     timeout_s = rpc.limit_timeout(subject, timeout_s)
     if rpc.streams_open >= rpc.limits.streams_open_max:

@@ -65,7 +65,7 @@ def read_error(subject: str, message: Message) -> RemoteError:
         body = json.loads(message.data)
         facts = {str(name): str(value) for name, value in body["facts"].items()}
         return RemoteError(subject, code, str(body["detail"]), facts)
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return RemoteError(subject, code, "the other node gave no reason")
 
 

@@ -11,9 +11,7 @@ from collections.abc import Mapping
 from functools import wraps
 from html import escape
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, Self
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, NoReturn, Self, override
 
 from app_framework.client import Cube
 from app_framework.client.query_document import Names, Where, json_value, names

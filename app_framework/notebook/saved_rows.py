@@ -6,10 +6,9 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, override
 
 import pyarrow.parquet
-from typing_extensions import override
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Database

@@ -314,7 +314,7 @@ class NodeCubeAccess(CubeAccess):
 
         return hiding_branches(self._manager.closed_branches)
 
-    async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
+    async def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent]:
         """Follow a query until the node stops. A slow reader skips outdated results."""
         from app_framework.olap.continuous.service import AnswerMessage
 

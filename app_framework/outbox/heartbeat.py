@@ -17,10 +17,9 @@ import weakref
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, override
 
 import sqlalchemy as sa
-from typing_extensions import override
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.private_state import PrivateState

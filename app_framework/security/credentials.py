@@ -19,8 +19,7 @@ import threading
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.recent import RecentValues
 from app_framework.security.authenticator import Authenticator

@@ -7,9 +7,8 @@ import time
 from base64 import urlsafe_b64decode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from typing import override
 from uuid import UUID
-
-from typing_extensions import override
 
 from app_framework.security.authenticator import Authenticator
 from app_framework.security.errors import RefusedViewerError, UnauthenticatedError

@@ -10,11 +10,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 from urllib.parse import urlsplit
 
 from sqlalchemy import URL
-from typing_extensions import override
 
 from app_framework._internal.files.damage import (
     CHECKED_AT_START_BYTES,

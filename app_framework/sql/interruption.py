@@ -236,7 +236,7 @@ def read_info(connection: Connection | PoolProxiedConnection) -> dict[str, Any]:
     """Return the `info` of a connection."""
     try:
         return connection.info
-    except (NotImplementedError, AttributeError):  # SQLAlchemy's first look at a database comes before the pool
+    except NotImplementedError, AttributeError:  # SQLAlchemy's first look at a database comes before the pool
         return {}
 
 

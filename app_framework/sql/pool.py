@@ -8,11 +8,10 @@ import logging
 import time
 from contextlib import nullcontext
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from sqlalchemy.pool import AsyncAdaptedQueuePool, ConnectionPoolEntry, PoolProxiedConnection, QueuePool
 from sqlalchemy.util import await_only
-from typing_extensions import override
 
 from app_framework._internal.concurrency.deadline import Deadline, find_deadline, refuse_after_deadline
 from app_framework.sql.admission import Admission, Ticket

@@ -272,7 +272,7 @@ def _check_time_zone(name: str, value: str) -> str:
             return f"<{east}>{sign}{size}"  # as PostgreSQL shows it
     try:
         return zoneinfo.ZoneInfo("UTC" if value.upper() == "UTC" else value).key
-    except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):
+    except ValueError, OSError, zoneinfo.ZoneInfoNotFoundError:
         zones = {zone.lower(): zone for zone in zoneinfo.available_timezones()}
     if value.lower() not in zones:
         suggestion = did_you_mean(near_matches(value, zones.values()))

@@ -7,8 +7,7 @@ counts once.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.tabular.row_problems import RejectedRow
 from app_framework._internal.text.json_text import write

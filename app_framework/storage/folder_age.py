@@ -103,7 +103,7 @@ class FolderAge:
         path = self._folder / FILE
         try:
             age = int(path.read_bytes())
-        except (FileNotFoundError, ValueError):  # without proof of its age, the folder counts as an earlier copy
+        except FileNotFoundError, ValueError:  # without proof of its age, the folder counts as an earlier copy
             age = 0
         sentinels = list(self._folder.glob(self._sentinels)) if age < known else []
         for sentinel in sentinels:

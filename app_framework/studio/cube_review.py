@@ -6,9 +6,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot import Lifecycle

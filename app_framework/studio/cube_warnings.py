@@ -7,9 +7,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from datetime import date
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework.boot import Lifecycle

@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time
-from typing import Literal
+from typing import Literal, override
 
 from pydantic import Field
-from typing_extensions import override
 
 from app_framework.olap.cellset import CellColumn
 from app_framework.olap.http.workbook import workbook_of_table

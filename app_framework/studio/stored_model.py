@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from pydantic import ValidationError
-from typing_extensions import override
 
 from app_framework.inference.corrections import CorrectionError
 from app_framework.inference.opened.column_types import list_text_columns, list_uses, retain_uses
@@ -159,7 +158,7 @@ class StoredModel(OpenedModel):
                 await super().correct(corrections, manager)
         except CorrectionError as error:
             return str(error).splitlines()[0]
-        except (ValidationError, TypeError, KeyError, IndexError):
+        except ValidationError, TypeError, KeyError, IndexError:
             return "it cannot be read."
         return ""
 

@@ -153,7 +153,7 @@ class AvailableTables(ForwardingEngine):
         """Run operations in one transaction on the copy of this node."""
         try:
             database = self._databases[database_of(record.name)]
-        except (UnknownDatabaseError, DatabaseUnavailableError):
+        except UnknownDatabaseError, DatabaseUnavailableError:
             return "refused", None
         operations = request.operations
         now_ms = self.nodes.clock.now_ms()
@@ -330,7 +330,7 @@ class AvailableTables(ForwardingEngine):
         known = await self._databases.read_known(name, needs_all=needs_all)
         return lambda now: all(map(_read_cursors(now.get(0, FeedPosition()).mark, id_)[1].covers, known))
 
-    async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
+    async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`.
 
         All partitions have one position, because they share the log of a copy. An entry in conflict has no value.

@@ -82,7 +82,7 @@ def _is_representable(value: object, digits: int, scale: int) -> bool:
 def _is_time(value: object, kind: type[date]) -> bool:
     try:
         kind.fromisoformat(value)  # type: ignore[arg-type]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     return True
 

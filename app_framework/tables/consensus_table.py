@@ -161,9 +161,7 @@ class ConsensusTables(TableEngine):
         entries = await self._store().entries(f"{PREFIX}.{record.id}")
         return [row for entry in entries for row in PartitionValue(entry.value).all()]
 
-    async def read_all(
-        self, record: TableRecord, positions: Mapping[int, FeedPosition]
-    ) -> AsyncGenerator[Changes, None]:
+    async def read_all(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield all entries. The store does not know what was removed, so they begin again."""
         yield {0: PartitionChanges(bool(positions), FeedPosition(0, 1), True, await self._rows(record))}
 
@@ -175,7 +173,7 @@ class ConsensusTables(TableEngine):
         ends = {int(entry.key.rpartition(".")[2]): PartitionValue(entry.value).end for entry in entries}
         return lambda now: all(now.get(number, FeedPosition()).sequence >= end for number, end in ends.items())
 
-    async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
+    async def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`.
 
         The store does not know what was removed. So if anything has changed since the positions, it begins with a new

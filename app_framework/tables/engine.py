@@ -152,11 +152,11 @@ class TableEngine:
 
     # -- changes -------------------------------------------------------------------------------------------------------
 
-    def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
+    def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield the changes of a table as they happen; see `TableChanges.follow`."""
         raise NotImplementedError
 
-    def read_all(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
+    def read_all(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield the changes of a table after some positions, up to now; see `TableChanges.read_all`."""
         raise NotImplementedError
 

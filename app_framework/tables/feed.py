@@ -6,9 +6,7 @@ import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import astuple, dataclass, field
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework.database.database import Database
 from app_framework.database.feeding.table_feed import RETRY_S

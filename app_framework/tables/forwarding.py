@@ -139,9 +139,9 @@ class ForwardingEngine(TableEngine):
                     subject_of(node, "execute"), data, timeout_s=timeout_s, headers=request.headers
                 )
                 outcome, result = json.loads(await unpack(messenger, reply.data))
-        except (DeadlineExceededError, TimeoutError):
+        except DeadlineExceededError, TimeoutError:
             return "unknown", None
-        except (MessengerError, RemoteError):
+        except MessengerError, RemoteError:
             return "refused", None
         finally:
             self._open_calls.pop(limit, None)
@@ -175,7 +175,7 @@ class ForwardingEngine(TableEngine):
             return scanning.result()
         except DeadlineExceededError:
             raise ListTimeoutError(record.name, node, SCAN_S) from None
-        except (MessengerError, RemoteError):
+        except MessengerError, RemoteError:
             return None
         finally:
             scanning.cancel()

@@ -5,9 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework._internal.log_names import SHARED_LOG, LogName, name_log
 from app_framework.database.feeding.log_store import ALL_TABLES, LogStore

@@ -535,11 +535,11 @@ class OwnedTables(ForwardingEngine):
 
     # -- changes -------------------------------------------------------------------------------------------------------
 
-    def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
+    def follow(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield the changes of all partitions from their owners."""
         return self._changes.follow(record.name, positions)
 
-    def read_all(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes, None]:
+    def read_all(self, record: TableRecord, positions: Mapping[int, FeedPosition]) -> AsyncGenerator[Changes]:
         """Yield the changes of all partitions from their owners, up to now."""
         return self._changes.read_all(record.name, positions)
 

@@ -295,7 +295,7 @@ class Verification:
         try:
             with _skipping_timeouts():
                 return self._compared(document, whole=True)
-        except (QueryError, NotVerifiedError):
+        except QueryError, NotVerifiedError:
             return None
 
     def _compared(self, document: QueryDocument, *, whole: bool) -> Difference | None:

@@ -6,12 +6,11 @@ import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.responses import RedirectResponse, Response
-from typing_extensions import override
 
 from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework.web.access import access_of

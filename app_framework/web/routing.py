@@ -159,7 +159,7 @@ class HeadRequests:
         inner = {**scope, "method": "GET"}
         try:
             await self._app(inner, receive, response.send)
-        except (ClientDisconnect, _HeadSentError):
+        except ClientDisconnect, _HeadSentError:
             if not response.is_sent:
                 raise
         finally:

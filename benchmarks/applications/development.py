@@ -85,7 +85,7 @@ def _wait_for_version(port: int, version: str) -> tuple[int, float]:
                 with client.getresponse() as response:
                     body = response.read()
                     failed += response.status != 200
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 failed += 1
                 client.close()
             slowest_s = max(slowest_s, time.monotonic() - sent_s)

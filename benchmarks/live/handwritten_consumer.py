@@ -46,7 +46,7 @@ class Consumer:
         while True:
             try:
                 messages = await subscription.fetch(2_048, timeout=1)
-            except (TimeoutError, nats.errors.Error):
+            except TimeoutError, nats.errors.Error:
                 continue
             if not messages:
                 continue

@@ -112,7 +112,7 @@ class ClusterNode:
         """Return `GET /api/cluster`; nothing when it does not respond."""
         try:
             found: dict[str, Any] = self.get("/api/cluster", timeout=2.0).json()
-        except (httpx.HTTPError, ValueError):
+        except httpx.HTTPError, ValueError:
             return {}
         return found
 

@@ -82,7 +82,7 @@ def counter(nodes: Cluster) -> tuple[int, int]:
     while True:
         try:
             answer = random.choice(nodes.alive).get("/databases/Spade/compare-exchange/counter")
-        except (httpx.HTTPError, IndexError):
+        except httpx.HTTPError, IndexError:
             continue
         if answer.status_code in (200, 404):
             return answer.json()["index"], answer.json()["value"] or 0
@@ -99,7 +99,7 @@ def attempt(nodes: Cluster, client: int, index: int, number: int) -> bool:
     while True:
         try:
             answer = random.choice(nodes.alive).post("/databases/Spade/transactions", transaction)
-        except (httpx.HTTPError, IndexError):
+        except httpx.HTTPError, IndexError:
             continue
         if answer.is_success:
             return True

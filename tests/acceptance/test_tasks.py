@@ -38,7 +38,7 @@ class Writer(threading.Thread):
                 batch = [{"id": f"orders/{number}-{each}", "document": {"Number": each}} for each in range(10)]
                 try:
                     answer = node.post("/databases/Shop/docs", batch, headers=HERE)
-                except (httpx.HTTPError, OSError):  # it was killed
+                except httpx.HTTPError, OSError:  # it was killed
                     continue
                 if answer.is_success:
                     self.written.update({each["@id"]: each["@change-vector"] for each in answer.json()})

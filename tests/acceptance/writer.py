@@ -68,7 +68,7 @@ class CounterWriter:
                 await self._step(store, entry)
             except ConflictError as error:
                 self.errors.append(f"the only writer lost a race: {error}")
-            except (FrameworkError, OSError, TimeoutError):
+            except FrameworkError, OSError, TimeoutError:
                 if messenger is not None:
                     await messenger.close()
                     messenger = None

@@ -219,7 +219,6 @@ LIBRARY_HOMES: dict[str, tuple[str, ...]] = {
     "pytest": ("testing.pytest_plugin", "testing.pytest_shrinking"),
     "sqlglot": ("engines",),
     "starlette": ("web", "*.http", "login", "mcp", "notebook", "sql_endpoint", "studio"),
-    "typing_extensions": ("*",),
     "yaml": ("boot.config.yaml_source", "cli.file_settings"),
 }
 """The packages, modules or kinds of modules that may import a library. Any other library has one module that does."""

@@ -23,7 +23,6 @@ with ThreadPoolExecutor(1) as pool:
 
 
 @pytest.mark.processes
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="threads cannot inherit context variables before Python 3.14")
 def test_a_thread_inherits_everything_but_the_user() -> None:
     command = [sys.executable, "-X", "thread_inherit_context=1", "-c", SCRIPT]
     assert subprocess.check_output(command, text=True).split() == ["inherited", "ana", "UNKNOWN", "gus"]

@@ -183,7 +183,7 @@ async def formed(store: JetStreamConsensusStore, replicas: int, first_revision: 
                     await store.update("nobody", b"", NO_REVISION)
             except ConflictError:
                 return
-            except (NoQuorumError, UnstableError, UnknownOutcomeError):
+            except NoQuorumError, UnstableError, UnknownOutcomeError:
                 pass  # the outcome is not known if the refusal came too late, as on a busy machine
             await asyncio.sleep(0.05)
 

@@ -206,7 +206,7 @@ def test_entries_are_those_of_the_last_run_until_all_have_arrived(
     """An entry that has not arrived yet does not look like one that does not exist."""
     watch, arriving = LocalConsensusStore.watch, asyncio.Event()
 
-    async def watch_later(store: LocalConsensusStore, *arguments: Any, **options: Any) -> AsyncGenerator[Change, None]:
+    async def watch_later(store: LocalConsensusStore, *arguments: Any, **options: Any) -> AsyncGenerator[Change]:
         await arriving.wait()
         async for change in watch(store, *arguments, **options):
             yield change

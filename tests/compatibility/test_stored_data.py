@@ -375,7 +375,6 @@ def copy_configurations(stored: Path, folder: Path) -> dict[str, Path]:
 def unpacked(archive: Path, folder: Path) -> Path:
     """Unpack a data folder, follow the upgrade guide in its settings, and return it."""
     with tarfile.open(archive) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has it from 3.11.4
         files.extractall(folder)
     for settings in folder.rglob("application.yml"):
         text = settings.read_text(encoding="utf-8")

@@ -300,7 +300,7 @@ class ReplicatedDay(BadDay):
         )
         try:
             answer = self.world.ask(question)
-        except (ServiceUnavailableError, QueryTimeoutError):
+        except ServiceUnavailableError, QueryTimeoutError:
             return
         held: list[Any] = [each["members"] for each in answer.missing]
         missing = [region for members in held for region in members.get("region", REGIONS)]
@@ -414,7 +414,7 @@ class MovingDay(BadDay):
         question = CubeQuery(["revenue.sum"], ["region"], where, timeout=20, unavailable=unavailable)  # type: ignore[arg-type]
         try:
             answer = self.world.ask(question)
-        except (ServiceUnavailableError, QueryTimeoutError):
+        except ServiceUnavailableError, QueryTimeoutError:
             return
         told: list[Any] = [each["members"] for each in answer.missing]
         missing = {region for members in told for region in members.get("region") or REGIONS} | self.hidden

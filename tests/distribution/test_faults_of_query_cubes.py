@@ -93,7 +93,7 @@ class BadDay:
         if world := self.living_world():
             try:
                 self.check(world, world.query(["revenue.sum"], ["region"], timeout=10))
-            except (ServiceUnavailableError, QueryTimeoutError):
+            except ServiceUnavailableError, QueryTimeoutError:
                 assert self.is_troubled, self.told
 
     def ask_for_a_part(self) -> None:
@@ -101,7 +101,7 @@ class BadDay:
         if world := self.living_world():
             try:
                 self.check(world, world.query(["revenue.sum"], ["region"], timeout=10, unavailable="partial"))
-            except (ServiceUnavailableError, QueryTimeoutError):
+            except ServiceUnavailableError, QueryTimeoutError:
                 assert self.is_troubled, self.told
 
     def ask_while_something_happens(self) -> None:

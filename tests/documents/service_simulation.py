@@ -63,7 +63,7 @@ class CutStore(MortalStore):
         """See `FollowedStore`. This needs no majority."""
         return self._store.known(prefix)
 
-    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change]:
         """See `ConsensusStore`."""
         async for change in super().watch(prefix, after=after):
             self._alive(self._store.get)

@@ -12,9 +12,8 @@ import sys
 from email import message_from_bytes
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Lock
+from typing import override
 from urllib.parse import parse_qsl, urlsplit
-
-from typing_extensions import override
 
 OF_REQUESTS = {"database", "query_id", "default_format", "client_protocol_version", "session_id", "wait_end_of_query"}
 """The parameters of a request that are not settings of its query."""

@@ -175,9 +175,9 @@ def test_a_logout_leads_to_the_provider_only_if_it_responds(
     goals = []
     with httpx.Client(base_url=node.addresses["http"], headers=BROWSER) as client, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        for issuer in (node[CompanyLogin].provider.issuer, f"http://127.0.0.1:{closed.getsockname()[1]}"):
+        for address in (node[CompanyLogin].provider.issuer, f"http://127.0.0.1:{closed.getsockname()[1]}"):
             log_in(client, "carl")
-            monkeypatch.setattr(node[CompanyLogin].provider, "issuer", issuer)
+            monkeypatch.setattr(node[CompanyLogin].provider, "issuer", address)
             goals.append(client.post("/logout").headers["location"])
             assert client.get("/studio/status").status_code == 303
     assert "end_session" in goals[0]

@@ -157,7 +157,7 @@ def test_a_stream_that_loses_or_swaps_frames_breaks_and_is_never_short(seed: int
             async for chunk in a.stream("numbers", b"100", timeout_s=60):
                 assert chunk[:4] == read.to_bytes(4, "big")
                 read += 1
-        except (StreamBrokenError, DeadlineExceededError):
+        except StreamBrokenError, DeadlineExceededError:
             assert read < 100
         else:
             assert read == 100

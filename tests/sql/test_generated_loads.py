@@ -21,7 +21,7 @@ MARGIN_S = 2.0
 """The time that the plain queue must have left. A request overtakes at most twice, so this is enough for short work."""
 STREAM_S = 40.0
 
-Steps = Generator[float | Future[Any], None, None]
+Steps = Generator[float | Future[Any]]
 """A task, which yields the seconds that it sleeps, or the future that it waits for."""
 
 
@@ -83,7 +83,7 @@ class Simulation:
         if self.reserve is not None:
             self.pool = Admission(self.size, self.reserve, lambda: self.now_s)
 
-    def run(self, load: list[tuple[float, Callable[["Simulation"], Steps]]]) -> int:
+    def run(self, load: list[tuple[float, Callable[[Simulation], Steps]]]) -> int:
         """Return the number of waits that have timed out."""
         for arrival_s, work in load:
             self.call_later(arrival_s, partial(self.start, work(self)))
@@ -103,7 +103,7 @@ class Simulation:
         def step() -> None:
             try:
                 awaited = next(steps)
-            except (StopIteration, NoConnectionError):
+            except StopIteration, NoConnectionError:
                 ended.set_result(None)
                 return
             if isinstance(awaited, Future):

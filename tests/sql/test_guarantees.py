@@ -62,7 +62,7 @@ class Item(Base):
 class Shop:
     """Runs the work of a test as a handler, and reads what is committed from outside."""
 
-    current: "Shop"
+    current: Shop
 
     def __init__(self, node: ApplicationContext, folder: Path) -> None:
         self.node = node

@@ -32,16 +32,16 @@ def test_a_new_project_passes_its_tests(manager: str, options: list[str], instal
 @pytest.mark.parametrize("manager", MANAGERS)
 def test_another_project_adds_the_wheels(manager: str, installer: Installer, tmp_path: Path) -> None:
     shutil.copytree(installer.framework.parent, tmp_path / "dist")
-    (tmp_path / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.11"\n')
+    (tmp_path / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.14"\n')
     run_line_of_manual(manager, "add .*", installer, tmp_path)
     assert "starter-server" in subprocess.check_output([tmp_path / ".venv/bin/af", "starters"], cwd=tmp_path, text=True)
 
 
 @pytest.mark.usefixtures("installer")
-@pytest.mark.parametrize("python", ["3.11", "3.14"])
 @pytest.mark.parametrize("platform", ["aarch64-apple-darwin", "x86_64-pc-windows-msvc", "aarch64-manylinux_2_28"])
 @pytest.mark.parametrize("lock", ["requirements.lock", "requirements-demo.lock"])
-def test_a_lock_has_wheels(lock: str, platform: str, python: str, tmp_path: Path) -> None:
+def test_a_lock_has_wheels(lock: str, platform: str, tmp_path: Path) -> None:
+    python = (ROOT / ".python-version").read_text().strip()
     machine = [f"--python-platform={platform}", f"--python-version={python}", f"--target={tmp_path}"]
     command = [UV, "pip", "install", "--dry-run", "--only-binary=:all:", "--require-hashes", "-r", lock, *machine]
     environ = os.environ | UV_SETTINGS | {"MACOSX_DEPLOYMENT_TARGET": "14.0"}

@@ -37,7 +37,7 @@ async def contain_exit(job: Coroutine[Any, Any, T]) -> T:
 async def _convert_exit(work: Coroutine[Any, Any, T]) -> T:
     try:
         return await work
-    except (Exception, asyncio.CancelledError, GeneratorExit, KeyboardInterrupt):
+    except Exception, asyncio.CancelledError, GeneratorExit, KeyboardInterrupt:
         raise
     except BaseException as error:
         raise JobExitError(f"the job raised {error!r} instead of returning") from error

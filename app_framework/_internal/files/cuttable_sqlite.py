@@ -11,10 +11,8 @@ import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import wraps
-from typing import Any
+from typing import Any, override
 from weakref import WeakSet
-
-from typing_extensions import override
 
 INTERRUPT_S = 0.01
 """The time after which an interrupt is repeated. SQLite forgets one that comes just before the statement."""

@@ -47,7 +47,7 @@ def find_loss(path: Path) -> str:
     """Return that a file is missing or has no bytes; empty if it has some."""
     try:
         return "" if path.stat().st_size else "is empty"
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return "is missing"
 
 

@@ -189,9 +189,9 @@ class Inventory:
             return {
                 role: StoredFile(*(stored[name] for name in StoredFile.__slots__)) for role, stored in files.items()
             }
-        except (FileNotFoundError, NotADirectoryError, PermissionError):
+        except FileNotFoundError, NotADirectoryError, PermissionError:
             return {}
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             with suppress(OSError):
                 quarantined = quarantine(self._folder / FILE, self._folder)
                 _logger.warning("%s is damaged; a new inventory lists the files that are there now", quarantined)

@@ -27,7 +27,7 @@ def try_lock(file: int) -> bool:
             msvcrt.locking(file, msvcrt.LK_NBLCK, 1)
         else:
             _flock(file, "LOCK_EX", "LOCK_NB")
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return False
     return True
 

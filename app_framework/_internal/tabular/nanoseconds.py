@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Any, SupportsIndex
-
-from typing_extensions import override
+from typing import Any, SupportsIndex, override
 
 
 class FineTimestamp(datetime):

@@ -340,7 +340,7 @@ def _parse_boolean_text(text: str, kind: DataType) -> object:
 def _parse_array_text(text: str, kind: DataType) -> object:
     try:
         return json.loads(text, parse_float=Decimal)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise _build_type_error(text, kind) from None
 
 

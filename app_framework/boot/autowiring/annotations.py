@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import annotationlib
 import inspect
 import sys
 from collections.abc import Callable, Iterable, Mapping
@@ -36,23 +37,15 @@ class UnresolvableHintError(Exception):
 
 def read_annotations(function: Callable[..., Any]) -> dict[str, Any]:
     """Return the annotations of a function as they are written. Undefined names stay forward references."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        try:
-            return annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
-        except Exception:  # the error is reported when the text is evaluated
-            return annotationlib.get_annotations(function, format=annotationlib.Format.STRING)
-    return dict(getattr(function, "__annotations__", {}))
+    try:
+        return annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
+    except Exception:  # the error is reported when the text is evaluated
+        return annotationlib.get_annotations(function, format=annotationlib.Format.STRING)
 
 
 def read_signature(function: Callable[..., Any]) -> inspect.Signature:
     """Return the signature of a function, also if its annotations contain undefined names."""
-    if sys.version_info >= (3, 14):
-        import annotationlib
-
-        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
-    return inspect.signature(function)
+    return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
 
 
 def named_parameters(function: Callable[..., Any], skipped: int = 0) -> list[inspect.Parameter]:

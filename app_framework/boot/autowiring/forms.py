@@ -182,7 +182,7 @@ def resolve_quoted(hint: Any, module: str) -> Any:
         return hint
     try:
         return evaluate(hint, vars(sys.modules[module]), {})
-    except (NameError, AttributeError, SyntaxError, TypeError):
+    except NameError, AttributeError, SyntaxError, TypeError:
         return hint
 
 

@@ -239,7 +239,7 @@ class _Reader:
             return ConfigValue(text, origin, key_origin)
         try:
             return ConfigValue(convert(text), origin, key_origin, text)
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             self._problem(
                 "bad-tag",
                 f"the value is not a {event.tag.replace(TAG, '!!')}",

@@ -78,7 +78,7 @@ class ConditionContext:
             return False
         try:
             return importlib.util.find_spec(name) is not None
-        except (ImportError, ValueError):
+        except ImportError, ValueError:
             return False
 
 

@@ -46,7 +46,7 @@ def parse_text(text: str) -> ast.Module | None:
     try:
         with warnings.catch_warnings(action="ignore"):  # about escapes in texts; they are not our business
             return ast.parse(text)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return None
 
 

@@ -257,7 +257,7 @@ class _Call(DaemonThread):
     def __init__(self, indicator: HealthIndicator, name: str) -> None:
         super().__init__(self._check, name)
         self._indicator = indicator
-        # So that its log records belong to this application. `Thread` has its own `_context` from Python 3.14 on.
+        # So that its log records belong to this application. `Thread` has its own `_context`.
         self._variables = contextvars.copy_context()
         self._loop = asyncio.get_running_loop()
         self._future: asyncio.Future[Health | Awaitable[Health]] = self._loop.create_future()

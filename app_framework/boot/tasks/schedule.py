@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Protocol
+from typing import Protocol, override
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
-
-from typing_extensions import override
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.text.durations import parse_duration
@@ -45,7 +43,7 @@ class Schedule:
             return cls(interval)
         try:
             ZoneInfo(zone)
-        except (ZoneInfoNotFoundError, ValueError, OSError):  # the name of a folder, such as Europe, is an OSError
+        except ZoneInfoNotFoundError, ValueError, OSError:  # the name of a folder, such as Europe, is an OSError
             raise ValueError(f"there is no time zone {zone!r}; write one like Europe/Vienna") from None
         schedule = cls(cron=cron, zone=zone)
         schedule.after(datetime.now(UTC))

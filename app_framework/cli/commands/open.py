@@ -128,7 +128,7 @@ def _choose_port() -> int:
 
     try:
         bind(LOOPBACK, PORT).close()
-    except (AddressUnavailableError, PortInUseError):
+    except AddressUnavailableError, PortInUseError:
         return 0
     return PORT
 

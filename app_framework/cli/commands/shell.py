@@ -65,7 +65,7 @@ def _run_interactively(shell: Shell, *, debug: bool) -> int:
     while True:
         try:
             _run(shell, read())
-        except (ExitShellError, EOFError):
+        except ExitShellError, EOFError:
             return 0
         except KeyboardInterrupt:
             continue

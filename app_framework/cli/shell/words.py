@@ -47,6 +47,6 @@ def _find_json_end(line: str, start: int) -> int:
         return 0
     try:
         _, end = JSONDecoder().raw_decode(line, start)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 0
     return end if line[end : end + 1].strip() == "" else 0

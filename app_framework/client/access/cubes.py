@@ -77,7 +77,7 @@ class CubeAccess(Access):
         """Create or delete a branch on all nodes of a cube."""
 
     @abstractmethod
-    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
+    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent]:
         """Yield None once a continuous query is accepted, then its answers and failures. It runs in `loop`."""
 
     @abstractmethod

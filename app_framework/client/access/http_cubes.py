@@ -115,7 +115,7 @@ class HttpCubeAccess(CubeAccess):
             self._client.send("DELETE", f"{path}/{quote(change.name, safe='')}")
         self._written.note_branch(cube, change)
 
-    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent, None]:
+    def follow(self, cube: str, query: Document, /) -> AsyncGenerator[FollowEvent]:
         """Follow a query over a WebSocket."""
         return AnswerStream(self._client, f"{_build_path(cube)}/stream", self._written.require(cube, query)).read()
 
@@ -133,7 +133,7 @@ class HttpCubeAccess(CubeAccess):
             return error.code == MAYBE_WRITTEN
         try:
             return write.counts_once(self._client.get_json(_build_path(cube)))
-        except (ProblemError, ServiceUnavailableError):
+        except ProblemError, ServiceUnavailableError:
             return False
 
     def _post(self, cube: str, endpoint: str, query: Document, accept: str | None) -> tuple[bytes, str]:

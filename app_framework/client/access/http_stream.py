@@ -40,7 +40,7 @@ class AnswerStream:
         self._path = path
         self._query = query
 
-    async def read(self) -> AsyncGenerator[FollowEvent, None]:
+    async def read(self) -> AsyncGenerator[FollowEvent]:
         """Yield what `CubeAccess.follow` describes. Message types of newer nodes are skipped."""
         document: dict[str, Any] = {}
         answer: Answer | None = None
@@ -64,7 +64,7 @@ class AnswerStream:
                         answer.versions = versions
                         yield answer
 
-    async def _received(self) -> AsyncGenerator[str | TemporaryFailure, None]:
+    async def _received(self) -> AsyncGenerator[str | TemporaryFailure]:
         """Send the query to the first node that responds, and yield its messages after an empty one.
 
         Raises:

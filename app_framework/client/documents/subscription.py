@@ -80,16 +80,16 @@ class Subscription(Generic[T]):
     def __iter__(self) -> Iterator[list[T]]:
         return iterate(self._run, self._batches)
 
-    def __aiter__(self) -> AsyncGenerator[list[T], None]:
+    def __aiter__(self) -> AsyncGenerator[list[T]]:
         return self._batches()
 
-    async def _batches(self) -> AsyncGenerator[list[T], None]:
+    async def _batches(self) -> AsyncGenerator[list[T]]:
         access = self._access()
         loop = asyncio.get_running_loop()
         acknowledge = ""
         waits_since_s = loop.time()
 
-        async def responses() -> AsyncGenerator[Mapping[str, Any], None]:
+        async def responses() -> AsyncGenerator[Mapping[str, Any]]:
             """Yield the responses to requests for batches, until there is no document for `idle_s`."""
             nonlocal acknowledge
             if self._query is not None and not self._is_begun:

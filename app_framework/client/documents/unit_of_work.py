@@ -253,5 +253,5 @@ def _set_id(entity: object, id_: str) -> None:
     if getattr(entity, "id", None) != id_:
         try:
             entity.id = id_  # type: ignore[attr-defined]
-        except (AttributeError, ValueError):  # a frozen dataclass, or a frozen pydantic model
+        except AttributeError, ValueError:  # a frozen dataclass, or a frozen pydantic model
             return

@@ -317,7 +317,7 @@ class EmbeddedBackend(ClusterBackend):
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 _, writer = await asyncio.open_connection(host.strip("[]"), int(port))
-        except (OSError, ValueError, TimeoutError):
+        except OSError, ValueError, TimeoutError:
             return False
         writer.close()
         with contextlib.suppress(OSError):

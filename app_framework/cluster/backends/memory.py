@@ -11,8 +11,7 @@ import contextlib
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import dataclass, field
-
-from typing_extensions import override
+from typing import override
 
 from app_framework.cluster.backends.interface import ClusterBackend, QuorumStore
 from app_framework.cluster.errors import NoQuorumError

@@ -346,7 +346,7 @@ async def _pieces(upstream: httpx.Response) -> AsyncIterator[bytes]:
             if piece is None:
                 return
             yield piece
-    except (TimeoutError, httpx.TransportError):
+    except TimeoutError, httpx.TransportError:
         raise NodeUnavailableError("the other node stopped within its answer", may_try_another=False) from None
     finally:
         with suppress(httpx.TransportError):

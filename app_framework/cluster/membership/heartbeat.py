@@ -6,8 +6,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from functools import lru_cache
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.clock import Clock
 from app_framework.cluster.identity import StoreKind
@@ -83,7 +82,7 @@ def _decode(data: bytes, error: str, hears: str) -> Heartbeat | None:
         known = {name: value for name, value in json.loads(data).items() if name in _FIELDS}
         senders = tuple(map(str, json.loads(hears)))
         return Heartbeat(**{**known, "error": json.loads(error), "hears": senders})
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return None
 
 
@@ -108,7 +107,7 @@ class HeartbeatMonitor(Beacon[str]):
         """Measure the clock of a node from the headers of its heartbeat."""
         try:
             wall_s, monotonic_s = (int(millis) / 1000 for millis in headers[CLOCKS].split())
-        except (KeyError, ValueError, OverflowError):
+        except KeyError, ValueError, OverflowError:
             self._clocks.pop(node, None)
         else:
             self._clocks.setdefault(node, RemoteClock()).add_sample(wall_s, monotonic_s, self._clock.monotonic_s())

@@ -135,7 +135,7 @@ class RegistryStore:
         update = self.store.renew if is_renewal else self.store.update
         try:
             new = await update(KEY, changed.as_bytes(), revision)
-        except (StoreMovedError, UnknownOutcomeError):
+        except StoreMovedError, UnknownOutcomeError:
             await asyncio.sleep(RETRY_DELAY_S)
             await self.read()
             return False

@@ -107,7 +107,7 @@ class StoreMigration:
         while True:
             try:
                 await store.create_stream(2, first_revision)
-            except (NoQuorumError, UnstableError):
+            except NoQuorumError, UnstableError:
                 if self._clock.monotonic_s() > deadline_s:
                     raise
                 await asyncio.sleep(FORM_POLL_S)

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from app_framework.cluster.errors import ClusterDataError, StorageInUseError
 from app_framework.cluster.identity import lock_folder

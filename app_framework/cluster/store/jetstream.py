@@ -13,9 +13,7 @@ import contextvars
 from collections.abc import AsyncGenerator, Awaitable, Collection, Coroutine, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, TypeVar
-
-from typing_extensions import override
+from typing import Any, TypeVar, override
 
 from app_framework.cluster.errors import (
     ConflictError,
@@ -143,7 +141,7 @@ class JetStreamConsensusStore(ConsensusStore):
         )
 
     @override
-    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change]:
         # A regular full listing finds changes that the subscription missed.
         self._check_open()
         follower = self._follower(self._subjects(prefix), after)

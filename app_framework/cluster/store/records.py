@@ -107,7 +107,7 @@ async def wait_for_records(known: KnownEntries, prefix: str, is_received: Callab
         await asyncio.sleep(RECEIVE_POLL_S)
 
 
-async def follow_records(store: ConsensusStore, prefix: str) -> AsyncGenerator[Change, None]:
+async def follow_records(store: ConsensusStore, prefix: str) -> AsyncGenerator[Change]:
     """Yield the newest write of every record below a prefix, then every write as it happens.
 
     After an interruption it begins again.

@@ -12,9 +12,7 @@ import logging
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework._internal.backoff import backoff_delay
 from app_framework.cluster.errors import (
@@ -135,7 +133,7 @@ class RemoteConsensusStore(ConsensusStore):
         return tuple(entry for record in records if (entry := entry_of(record)))
 
     @override
-    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change]:
         # A watch ends with `StoreMovedError` when the cluster metadata has moved to another store.
         if prefix:
             check_key(prefix)
@@ -243,7 +241,7 @@ class RemoteConsensusStore(ConsensusStore):
             await asyncio.sleep(backoff_delay(*BACKOFF_S, retries=retries))
             retries += 1
 
-    async def _stream(self, endpoint: str, request: bytes, timeout_s: float) -> AsyncGenerator[Record, None]:
+    async def _stream(self, endpoint: str, request: bytes, timeout_s: float) -> AsyncGenerator[Record]:
         arrived = bytearray()
         with reaching(self._messenger, self._name):
             chunks = self._messenger.stream(_subject(self.node_id, endpoint), request, timeout_s=timeout_s)

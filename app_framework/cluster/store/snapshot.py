@@ -141,7 +141,7 @@ def _read(path: Path) -> Snapshot:
         number = document["format"]
         content = document["content"]
         checksum = document["sha256"]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise ClusterDataError(str(path), "it is damaged: this is not a whole snapshot", _ACTION) from None
     if number != FORMAT:
         raise ClusterDataError(
@@ -152,7 +152,7 @@ def _read(path: Path) -> Snapshot:
     try:
         entries = tuple(Entry(key, base64.b64decode(value), revision) for key, value, revision in content["entries"])
         return Snapshot(entries, content["revision"], content.get("deleted", {}), content.get("followed", 0))
-    except (ValueError, KeyError, TypeError, binascii.Error):
+    except ValueError, KeyError, TypeError, binascii.Error:
         raise ClusterDataError(str(path), "it is damaged: its entries cannot be read", _ACTION) from None
 
 

@@ -21,8 +21,7 @@ import threading
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.files.disk import advise_on_disk, with_free_space
 from app_framework._internal.system.durability import set_synchronous
@@ -97,7 +96,7 @@ class LocalConsensusStore(FollowedStore):
             return () if self._closed else self._entries(prefix)
 
     @override
-    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change]:
         # A watch also ends at `clear`, and with `StoreMovedError` when the store is retired.
         if prefix:
             check_key(prefix)

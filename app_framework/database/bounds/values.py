@@ -378,7 +378,7 @@ def _number(text: str | None) -> int | None:
     """Return a written count, rounded up. It is None if the text is not a plain number."""
     try:
         return None if text is None else max(0, math.ceil(float(text)))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

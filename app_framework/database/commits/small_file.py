@@ -28,7 +28,7 @@ def plain_rows(path: Path, table: TableSchema) -> list[IncomingRow] | None:
     try:
         text = path.read_bytes().decode("utf-8-sig")
         rows = [*csv.reader(io.StringIO(text, newline=""), strict=True)]
-    except (UnicodeDecodeError, csv.Error):
+    except UnicodeDecodeError, csv.Error:
         return None
     while rows and not any(rows[-1]):
         rows.pop()

@@ -97,7 +97,7 @@ def _check_frame(table: TableSchema, insert: Insert) -> CheckedRows | Insert:
         if not _has_exact_values(table, frame):
             return insert
         rows = frame.to_pylist()
-    except (pa.ArrowException, OverflowError, TypeError, ValueError):
+    except pa.ArrowException, OverflowError, TypeError, ValueError:
         return insert
     checked = _check_list(table, Insert(table.name, rows))
     return checked if isinstance(checked, CheckedRows) else insert

@@ -19,9 +19,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from app_framework._internal.engine_reuse import REUSES_ENGINES
 from app_framework._internal.system.machine import data_memory_bytes, data_threads
@@ -75,7 +73,7 @@ def _has_small_sources(tables: Sequence[Table]) -> bool:
     try:
         paths = [path for source in sources for path in source.resolve()]
         return len(paths) <= COPIED_FILES_MAX and sum(path.stat().st_size for path in paths) <= COPIED_BYTES_MAX
-    except (MissingFileError, OSError):  # the loader explains it
+    except MissingFileError, OSError:  # the loader explains it
         return False
 
 

@@ -146,7 +146,7 @@ def prepend_rows(rows: Sequence[Row], table: pa.Table) -> pa.Table | None:
         plain = [value and str(value) for value in values] if UUID in map(type, values) else values
         try:
             arrays.append(pa.array(plain, field.type))
-        except (pa.ArrowException, OverflowError):  # a date beyond Python's calendar has become a text
+        except pa.ArrowException, OverflowError:  # a date beyond Python's calendar has become a text
             return None
     return pa.concat_tables([pa.table(arrays, schema=table.schema), table])
 

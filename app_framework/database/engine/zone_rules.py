@@ -14,10 +14,8 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta, tzinfo
 from functools import cache
 from itertools import pairwise
-from typing import NamedTuple, cast
+from typing import NamedTuple, cast, override
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
-
-from typing_extensions import override
 
 from app_framework._internal.text.time_zones import is_offset
 

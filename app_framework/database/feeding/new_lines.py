@@ -13,12 +13,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import compress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-from typing_extensions import override
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import names, quote

@@ -7,12 +7,12 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from functools import cached_property
 from hashlib import sha256
+from typing import override
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 import pyarrow as pa
 from deltalake import DeltaTable
 from deltalake.exceptions import TableNotFoundError
-from typing_extensions import override
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.lakes.folder import Folder

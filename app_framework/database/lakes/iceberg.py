@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Set
 from functools import cached_property
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import Any
+from typing import Any, override
 
 import pyarrow as pa
 from pyiceberg import expressions
@@ -18,7 +18,6 @@ from pyiceberg.io.pyarrow import ArrowScan, PyArrowFileIO, _read_all_delete_file
 from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import FileScanTask, ManifestGroupPlanner, StaticTable, Table
 from pyiceberg.utils.config import Config
-from typing_extensions import override
 
 from app_framework._internal.system.authorities import create_web_context
 from app_framework.database.lakes.folder import ICEBERG_LOG, Folder

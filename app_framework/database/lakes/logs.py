@@ -73,7 +73,7 @@ def has_only_appends(table: Folder, kind: LakeFormat) -> bool:
         actions = (json.loads(line) for name in commits for line in log.read(name).splitlines() if line.strip())
         removes = (action.get("remove") or (action.get("add") or {}).get("deletionVector") for action in actions)
         return commits[-1] == f"{len(commits) - 1:020}.json" and not any(removes)
-    except (FileRefusedError, OSError, ValueError, LookupError):
+    except FileRefusedError, OSError, ValueError, LookupError:
         return False
 
 

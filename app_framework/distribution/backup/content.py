@@ -37,7 +37,7 @@ class CubeRegistry:
         try:
             async with asyncio.timeout(STORE_TIMEOUT_S):
                 return not await self.read()
-        except (ServiceUnavailableError, TimeoutError):
+        except ServiceUnavailableError, TimeoutError:
             return not self.has_cubes
 
     async def read(self) -> dict[str, CubeRecord]:

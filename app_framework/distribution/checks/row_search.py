@@ -46,7 +46,7 @@ class KeySearch:
         body = b"".join(PartialAnswer(0, (self.keys,)).chunks())
         try:
             return await find_rows(registry, self.cube, TableWrite(self.write.table, branch, "arrow", body))
-        except (DataCubeFailedError, MessengerError, RemoteError):
+        except DataCubeFailedError, MessengerError, RemoteError:
             return None
 
     def refuse(self, number: int) -> WriteRefusedError:

@@ -55,7 +55,7 @@ class BranchOrigins:
         known = recall_origin(own, before, bases, is_late=is_late)
         try:
             stored = await log.settle_origin(own.id, json.dumps(known) if known else "")
-        except (UserError, FrameworkError):
+        except UserError, FrameworkError:
             self.has_failed = True
             stored = json.dumps(known) if known else ""
         else:

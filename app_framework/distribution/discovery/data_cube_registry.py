@@ -851,7 +851,7 @@ class Admission:
                 known = registry.view.published.get(id_)
                 if known is None or newest.stamp != known.stamp:
                     self._add_waiting(newest)
-        except (UserError, FrameworkError):
+        except UserError, FrameworkError:
             # Without heartbeats, queries that need it are refused.
             if id_ in registry.view.published and registry.is_heard(id_):
                 raise

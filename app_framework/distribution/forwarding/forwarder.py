@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, override
 
 from app_framework.distribution.protocol.table_write import Caller, TableWrite
 from app_framework.olap.interfaces import WriteForwarder

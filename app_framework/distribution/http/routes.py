@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from decimal import Decimal
-from typing import Annotated, Literal, NotRequired
+from typing import Annotated, Literal, NotRequired, TypedDict
 
 from fastapi import APIRouter, Path
 from pydantic import Field
 from starlette.responses import Response
-from typing_extensions import TypedDict
 
 from app_framework.distribution import Distribution, MaskReport, NotDistributedError, QueryCube
 from app_framework.distribution.data_cube import DataCube

@@ -174,7 +174,7 @@ class Appender:
         try:
             async with asyncio.timeout(LOOKUP_S):
                 head, stored = await self._log.read_head([key.name])
-        except (ServiceUnavailableError, TimeoutError):
+        except ServiceUnavailableError, TimeoutError:
             return
         if (earlier := stored.get(key.name)) and earlier.digest != key.digest:
             raise KeyReusedError

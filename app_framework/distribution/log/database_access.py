@@ -10,9 +10,7 @@ from contextlib import AsyncExitStack, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, TypeVar, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.concurrency.deadline import Deadline, find_deadline

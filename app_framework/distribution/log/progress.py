@@ -10,9 +10,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, TypeVar, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.feeding.log_store import LogStore

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.feeding.table_feed import TableFeed

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
-
-from typing_extensions import override
+from typing import override
 
 from app_framework.distribution.placement.division import Division
 from app_framework.distribution.protocol.contribution import Contribution, DataCubeId, Edition

@@ -151,7 +151,7 @@ class UnplacedTables:
             self._due.clear()
             try:
                 await change_record(self._store, key, self._write_record)
-            except (ServiceUnavailableError, UserError):  # the cluster cannot decide now
+            except ServiceUnavailableError, UserError:  # the cluster cannot decide now
                 await asyncio.sleep(RETRY_S)
                 self._due.set()
             self._apply_records()

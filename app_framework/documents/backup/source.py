@@ -7,9 +7,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework._internal.files.disk import measure_with_logs
 from app_framework.backup.source import BackupContent, BackupSource

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-
-from typing_extensions import override
+from typing import override
 
 from app_framework.backup.schedule import BackupItem, BackupSchedule
 from app_framework.documents.tasks.ongoing_task import OngoingTask, TaskSource

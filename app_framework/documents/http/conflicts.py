@@ -10,13 +10,12 @@ import asyncio
 import functools
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Annotated, Any, Literal, NotRequired
+from typing import Annotated, Any, Literal, NotRequired, TypedDict
 
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
-from typing_extensions import TypedDict
 
 from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.database import DocumentDatabase

@@ -11,12 +11,11 @@ import time
 from collections.abc import Iterator
 from datetime import datetime
 from itertools import chain
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypedDict
 
 from fastapi import APIRouter
 from starlette.requests import Request
 from starlette.responses import Response
-from typing_extensions import TypedDict
 
 from app_framework.documents.database import DocumentDatabase
 from app_framework.documents.http.replica_routes import ReplicaRoute

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import functools
 from datetime import datetime
-from typing import Annotated, Literal
+from typing import Annotated, Literal, TypedDict
 
 from fastapi import APIRouter, Path
 from pydantic import Field, field_validator
 from starlette.requests import Request
 from starlette.responses import Response
-from typing_extensions import TypedDict
 
 from app_framework._internal.text.json_text import write
 from app_framework.documents.http.replica_routes import AnyMemberRoute, DatabaseRoute

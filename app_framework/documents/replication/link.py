@@ -185,7 +185,7 @@ async def received_page(
     pull: Pull,
     spool_folder: Path,
     hashes: set[str] | None = None,
-) -> AsyncGenerator[Page, None]:
+) -> AsyncGenerator[Page]:
     """Receive all changes that a replica of another node has now. A large page waits in a temporary file.
 
     Args:
@@ -213,7 +213,7 @@ async def received_page(
         yield read_page(_lines(spool))
 
 
-async def _read_first_chunk(chunks: AsyncGenerator[bytes, None]) -> bytes:
+async def _read_first_chunk(chunks: AsyncGenerator[bytes]) -> bytes:
     """Return the first part of a page. When the network splits, a request may be lost without an error."""
     try:
         async with asyncio.timeout(IDLE_S):

@@ -111,7 +111,7 @@ def code_version(function: Callable[..., Any]) -> str:
             current = type(current).__call__  # an object that is called like a function
         try:
             texts.add(inspect.getsource(current))
-        except (OSError, TypeError):
+        except OSError, TypeError:
             if not texts:
                 return ""
             continue  # it was made by a program

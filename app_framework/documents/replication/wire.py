@@ -78,7 +78,7 @@ def read_page(lines: Iterable[bytes]) -> Page:
     remaining = iter(lines)
     try:
         log, end, seen, *more = json.loads(next(remaining))
-    except (StopIteration, ValueError):
+    except StopIteration, ValueError:
         raise BrokenPageError("a page of changes has no beginning") from None
     items = map(_decode_item, _decode_section(remaining))
     restarts = Restarts.parse(more[0]) if more else None

@@ -66,7 +66,7 @@ class Cursor:
             terms = len(query.order) or (query.search is not None)
             if fingerprint != _hash_query(query) or len(position) != 2 * terms + 1 or not is_position:
                 raise ValueError
-        except (ValueError, TypeError, IndexError, RecursionError):
+        except ValueError, TypeError, IndexError, RecursionError:
             raise DocumentQueryError(
                 "cursor", "the cursor belongs to another query; repeat the query that returned it"
             ) from None

@@ -18,9 +18,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework._internal.backoff import backoff
 from app_framework._internal.clock import Clock, SystemClock
@@ -484,7 +482,7 @@ class DatabaseTasks(TaskSource, WaitingStorage):
         """Write a changed record. Returns None if it has changed meanwhile, or the result is not known."""
         try:
             revision = await write_record(self._databases.store, key, record.to_bytes(), record.revision)
-        except (ConflictError, UnknownOutcomeError):
+        except ConflictError, UnknownOutcomeError:
             return None
         return replace(record, revision=revision)
 

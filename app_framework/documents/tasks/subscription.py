@@ -230,7 +230,7 @@ class SubscriptionState(ProgressRecord):
             progress = ReadDocuments.of(spans)
             if progress.spans[-1].last is not None or int(documents) < 0:
                 raise ValueError
-        except (ValueError, TypeError, IndexError, binascii.Error, InvalidVectorError):
+        except ValueError, TypeError, IndexError, binascii.Error, InvalidVectorError:
             raise SubscriptionBatchError(self.name, "it is not the `batch` of an answer") from None
         if batches == self.batches - 1:
             return self

@@ -6,9 +6,7 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework._internal.concurrency.background import wait_briefly
 from app_framework._internal.result_warnings import DOCUMENTS

@@ -291,7 +291,7 @@ class TableTasks(TaskSource):
             return None
         try:
             return (await self._messenger.request(subject_of(node, service), data, timeout_s=TIMEOUT_S)).data
-        except (MessengerError, RemoteError):
+        except MessengerError, RemoteError:
             return None
 
     async def _handle_tasks(self, call: Call) -> bytes:

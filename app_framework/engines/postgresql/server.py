@@ -7,10 +7,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 from sqlglot import exp
-from typing_extensions import override
 
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT
 from app_framework._internal.tabular.datatype import DataType

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Annotated
+from typing import Annotated, TypedDict
 
 from fastapi import APIRouter, Header, Path, Query
 from pydantic import Field
 from starlette.requests import Request
 from starlette.responses import Response
-from typing_extensions import TypedDict
 
 from app_framework._internal.current_user import CURRENT_USER, identify_user
 from app_framework.boot import ApplicationContext

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from functools import partial
-
-from typing_extensions import override
+from typing import override
 
 from app_framework.database.autoconfigure import TableFeeds
 from app_framework.database.database import Database

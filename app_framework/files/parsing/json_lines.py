@@ -220,7 +220,7 @@ def _check_lines(
             if tried == (tried := _write_misfit_query(source.path, form, shape)):
                 break
             objects = [*_read_objects(str(line) for (line,) in cursor.rows(tried))]
-    except (_IrregularError, ValueError, RecursionError, DatabaseError):
+    except _IrregularError, ValueError, RecursionError, DatabaseError:
         return None
     return None
 

@@ -51,7 +51,7 @@ def _find_boundary(objects: bytes) -> bytes:
     text = objects.decode(errors="ignore")  # the piece may end inside a character
     try:
         _, end = json.JSONDecoder().raw_decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return b""
     gap = _GAP.match(text, end)
     if gap is None:

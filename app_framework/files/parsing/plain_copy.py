@@ -26,7 +26,7 @@ def copy_rows(path: Path, form: TextForm, layout: CsvLayout, target: Path) -> bo
             for _ in islice(CsvReader(iter(text.readline, ""), layout, strict=False), layout.first_row):
                 pass
             shutil.copyfileobj(text, to, PIECE_BYTES)
-    except (csv.Error, UnicodeError):
+    except csv.Error, UnicodeError:
         return False
     return not layout.last_rows or _cut_last_rows(target, layout)
 

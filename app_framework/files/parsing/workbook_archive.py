@@ -55,7 +55,7 @@ def unpacked_size(path: Path, _bytes_max: int = 0) -> int:
     try:
         with zipfile.ZipFile(path) as archive:
             return sum(map(_find_size, archive.infolist()))
-    except (zipfile.BadZipFile, NotImplementedError, OSError, ValueError):
+    except zipfile.BadZipFile, NotImplementedError, OSError, ValueError:
         return 0
 
 
@@ -125,7 +125,7 @@ def sheet_details(path: Path, sheet: str, position: int, cells: CellRange) -> Sh
 def _refuse_damage() -> Iterator[None]:
     try:
         yield
-    except (struct.error, LookupError, ValueError):
+    except struct.error, LookupError, ValueError:
         raise OSError("its records are damaged") from None
 
 

@@ -6,9 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from typing import Literal
-
-from typing_extensions import override
+from typing import Literal, override
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework.files.parsing.notation import Notation, looks_like, matches

@@ -11,8 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-
-from typing_extensions import override
+from typing import override
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import literal, quote

@@ -83,7 +83,7 @@ class FileComparison:
         try:
             if not self._source.is_remote and count_bytes(self._source.found()) <= COMPARED_BYTES_MAX:
                 return self._describe_files()
-        except (FileRefusedError, MissingFileError, ExpressionError, DatabaseError, OSError):
+        except FileRefusedError, MissingFileError, ExpressionError, DatabaseError, OSError:
             pass  # they have changed since the load
         name = self._table.name
         if not (repeated := self._overlaps.count_repeated_rows(reader, rows)):

@@ -63,7 +63,7 @@ def read_head(file: str, written: FileFormat, settings: FileSettings, *, with_va
             if FORMATS[written].objects:
                 return _read_objects_head(path, written, settings)
             return _read_rows_head(SourceFile(path, file), written, settings, Path(folder), with_values)
-    except (FileRefusedError, DatabaseError, OSError):
+    except FileRefusedError, DatabaseError, OSError:
         return None
 
 

@@ -40,5 +40,5 @@ def list_entries(folder: Path) -> list[Path]:
     """Return the entries of a folder without hidden ones and the lock files of office programs."""
     try:
         return [entry for entry in folder.iterdir() if not entry.name.startswith((LOCK, "."))]
-    except (PermissionError, FileNotFoundError, NotADirectoryError):
+    except PermissionError, FileNotFoundError, NotADirectoryError:
         return []

@@ -34,7 +34,7 @@ def count_skipped_rows(path: Path, written: FileFormat, settings: FileSettings) 
             source = SourceFile(unpacked(path, folder), path.name)
             parts = file_parts([source], written, settings, folder, is_one_of_several=True)
             return sum(_count_in_part(part, written, own, folder) for part, own in parts)
-    except (FileRefusedError, DatabaseError, OSError):
+    except FileRefusedError, DatabaseError, OSError:
         return 0
 
 

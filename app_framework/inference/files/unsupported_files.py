@@ -58,7 +58,7 @@ def _list_data_members(file: Path) -> list[zipfile.ZipInfo]:
     try:
         with zipfile.ZipFile(file) as archive:
             members = archive.infolist()
-    except (zipfile.BadZipFile, NotImplementedError, OSError, ValueError):
+    except zipfile.BadZipFile, NotImplementedError, OSError, ValueError:
         return []
     named = ((PurePosixPath(member.filename).name, member) for member in members)
     return [member for name, member in named if format_of(name) and not name.startswith(".")]

@@ -35,11 +35,11 @@ class ModelFile:
         """
         try:
             entries = {tuple(entry["key"]): entry["value"] for entry in json.loads(self.path.read_bytes())}
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return {}
         except OSError as error:
             raise ModelFileError(f"the corrections in {self.path} cannot be read: {error.strerror}") from None
-        except (ValueError, TypeError, KeyError):
+        except ValueError, TypeError, KeyError:
             raise ModelFileError(f"the file of corrections, {self.path}, is damaged") from None
         if not all(key and all(isinstance(part, str) for part in key) for key in entries):
             raise ModelFileError(f"the file of corrections, {self.path}, is damaged")

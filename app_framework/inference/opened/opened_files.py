@@ -6,8 +6,7 @@ import os
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-
-from typing_extensions import override
+from typing import override
 
 from app_framework.database.model.file_selection import FileSelection
 from app_framework.database.model.schema import Table

@@ -53,7 +53,7 @@ def read_user(headers: Mapping[str, str]) -> Principal | NoUser | None:
             tenant=fields["tenant"],
             time_zone=fields["time_zone"],
         )
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         return NoUser.UNKNOWN
 
 

@@ -99,7 +99,7 @@ def read_field_types(cls: type) -> dict[str, Any]:
         return {name: field.annotation for name, field in cls.__pydantic_fields__.items()}
     try:
         return get_type_hints(cls)
-    except (NameError, TypeError):
+    except NameError, TypeError:
         return {}
 
 
@@ -131,7 +131,7 @@ def _is_equal(sent: Any, read: Any) -> bool:
     try:
         if sent == read or (sent != sent and read != read):  # the latter is NaN
             return True
-    except (TypeError, ValueError, ArithmeticError):  # such as arrays, which compare element by element
+    except TypeError, ValueError, ArithmeticError:  # such as arrays, which compare element by element
         return repr(sent) == repr(read)
     if isinstance(sent, datetime) and isinstance(read, datetime):  # in a repeated hour, `==` is false across zones
         return sent.isoformat() == read.isoformat()

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, override
 
 from app_framework.olap.access.cube_proxies import BranchGuard, CheckChange
 from app_framework.olap.access.reads import READS, find_request

@@ -8,9 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from functools import cached_property, partial
 from hashlib import blake2b
-from typing import TYPE_CHECKING, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, cast, override
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.olap.access.crowd import Crowd

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, TypeVar, cast, override
 
 from app_framework.olap.access.column_guard import ColumnGuard
 from app_framework.olap.access.cube_proxies import BranchGuard, CheckChange, find_branch_refusal, hide_branches

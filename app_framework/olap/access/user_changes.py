@@ -29,6 +29,6 @@ def check_user_change(manager: Manager, principal: Principal | None, change: Dat
         check_change(Author(principal, is_direct=False), change, manager.access_rules, protected)
     except (RestrictedChangeError, ViewerRouteError) as error:
         raise WriteRefusedError(str(error), "FORBIDDEN") from None
-    except (ForbiddenError, UnauthenticatedError):
+    except ForbiddenError, UnauthenticatedError:
         text = f"an access rule keeps you from changing branch {change.branch!r}."
         raise QueryError.of([QueryProblem("FORBIDDEN", "branch", text)]) from None

@@ -73,7 +73,7 @@ def _hash_code(function: Callable[..., object]) -> str:
 def _normalize_code(constant: Any) -> Any:
     """Remove the path of the file, which differs between machines, and write slices as tuples.
 
-    From Python 3.14 on, slices are constants that `marshal` 2 cannot write.
+    Slices are constants that `marshal` 2 cannot write.
     """
     if isinstance(constant, CodeType):
         return constant.replace(co_consts=_normalize_code(constant.co_consts), co_filename="")

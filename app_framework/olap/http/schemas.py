@@ -10,10 +10,9 @@ import re
 from collections.abc import Mapping
 from dataclasses import MISSING, fields
 from inspect import getdoc
-from typing import Annotated, Any, Literal, NotRequired, get_type_hints
+from typing import Annotated, Any, Literal, NotRequired, TypedDict, get_type_hints
 
 from pydantic import BaseModel, ConfigDict, Field, create_model
-from typing_extensions import TypedDict
 
 from app_framework import olap
 from app_framework.olap.http import query_address

@@ -199,7 +199,7 @@ class Period:
         try:
             moved = time.replace(year, month + 1, min(time.day, monthrange(year, month + 1)[1]))
             return moved - timedelta(self.days, self.seconds)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return None
 
     def length(self) -> str:

@@ -69,7 +69,7 @@ def write_query_key(query: CubeQuery) -> str | None:
     try:
         names = query.__dataclass_fields__  # also those of a subclass
         key = "".join([_write(getattr(query, name)) for name in names if name not in _CHOOSING_DATA])
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return None
     return key if len(key) <= KEY_CHARS_MAX else None
 

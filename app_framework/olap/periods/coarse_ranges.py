@@ -160,7 +160,7 @@ class RangeCoarsener:
             first = self._find_day_from(ends.low, level, is_after=ends.above, has_days=has_days)
             after = self._find_day_from(ends.high, level, is_after=not ends.below, has_days=has_days)
             last = None if after is None else after - _DAY
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return None
         days = [day for day in (first, last) if day]
         if not days or days[0] > days[-1] or days[0] < FIRST_DAY or days[-1] > LAST_DAY:

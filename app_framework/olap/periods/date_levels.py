@@ -152,7 +152,7 @@ class DayLevels:
             month = _MONTH_NAMES.index(known["monthname"]) + 1 if "monthname" in known else known.get("month")
             day = date(known["year"], month or known.get("quarter", 1) * 3 - 2, known.get("day", 1))
             day += timedelta(known.get("dayofyear", 1) - 1)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return None
         return None if None in members else span_of(day, self.unit)[1]
 

@@ -446,7 +446,7 @@ class _Expander:
             elif named and _is_replaced(named, self._measures) and named.is_alike(levels, self._measures):
                 levels = named
             plain = levels.filter_days(first, last)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise FilterShapeError(f"{period.words!r} as of {day} is not within the years 1 to 9998.") from None
         own = (name,) if not levels.parts and model.find_levels(name) == levels.levels else levels.names
         free = next((candidate for candidate in own if candidate not in taken), None)

@@ -12,9 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, S
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, TypeVar, cast, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.result_warnings import LOST, ResultWarning

@@ -8,11 +8,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, override
 
 import sqlalchemy as sa
 from sqlalchemy.exc import SQLAlchemyError
-from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks, begin_again, is_cancelling
 from app_framework._internal.private_state import PrivateState

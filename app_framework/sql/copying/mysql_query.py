@@ -9,10 +9,9 @@ import struct
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from enum import IntEnum
-from typing import Any
+from typing import Any, override
 
 from sqlalchemy import Connection
-from typing_extensions import override
 
 from app_framework._internal.tabular.datatype import VARCHAR, DataType
 from app_framework._internal.tabular.row_problems import RowProblem

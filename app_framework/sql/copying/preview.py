@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Mapping, Sequence
+from typing import override
 
 from sqlalchemy.exc import SQLAlchemyError
-from typing_extensions import override
 
 from app_framework.database.model.schema import Table
 from app_framework.database.model.table_queries import TableQueries

@@ -5,10 +5,9 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterable, Mapping
 from contextlib import closing, suppress
-from typing import Any
+from typing import Any, override
 
 from sqlalchemy import Connection, MetaData, make_url, text, types
-from typing_extensions import override
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import literal, quote

@@ -102,7 +102,7 @@ def generalize_type(reflected: TypeEngine[Any], dialect: str) -> TypeEngine[Any]
 def _compile(given: TypeEngine[Any], dialect: str) -> str:
     try:
         return given.compile(DIALECTS[dialect])
-    except (SQLAlchemyError, NotImplementedError, AttributeError):
+    except SQLAlchemyError, NotImplementedError, AttributeError:
         return ""
 
 

@@ -53,7 +53,7 @@ class PortableSql:
 def _compile(element: ClauseElement, dialect: Dialect) -> str:
     try:
         return str(element.compile(dialect=dialect, compile_kwargs={"literal_binds": True, "include_table": False}))
-    except (SQLAlchemyError, NotImplementedError):
+    except SQLAlchemyError, NotImplementedError:
         return ""
 
 

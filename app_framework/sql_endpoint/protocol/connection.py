@@ -254,7 +254,7 @@ class SqlConnection:
         try:
             async with asyncio.timeout(self._session.settings.timeout_s) as self._work:
                 await self._HANDLERS[kind](self, message)
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             raise
         except Exception as failure:
             await self._report(failure)

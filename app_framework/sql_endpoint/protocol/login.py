@@ -127,7 +127,7 @@ class CubeLogin:
                 raise
             try:
                 password = await client.ask_for_password()
-            except (ConnectionError, EOFError, SqlError):
+            except ConnectionError, EOFError, SqlError:
                 raise wrong from None
             return await self._check_password(authorization, user, password)
 

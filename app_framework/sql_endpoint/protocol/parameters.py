@@ -47,7 +47,7 @@ def parameter_value(raw: bytes, oid: int, *, is_binary: bool) -> object:
         if element is not None:
             return list(_decode_binary_elements(raw) if is_binary else _parse_text_elements(raw.decode(), element))
         return _BINARY.get(kind, bytes.decode)(raw) if is_binary else _TEXT.get(kind, str)(raw.decode())
-    except (ValueError, ArithmeticError, struct.error):
+    except ValueError, ArithmeticError, struct.error:
         name = f"{kind.name}[]" if element else kind.name
         shown = "a value in binary format" if is_binary else repr(raw[:SHOWN_MAX].decode(errors="replace"))
         hint = "Dates have the years 1 to 9999 here, and are finite." if kind in _DATED else ""

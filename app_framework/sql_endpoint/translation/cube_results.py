@@ -167,7 +167,7 @@ class CubeResults:
                 await cube.catch_up(executed.query)
                 if (read_state(cube), dict(cube.versions(executed.query))) != (executed.model, executed.versions):
                     return False
-        except (ServiceUnavailableError, UserError):  # nodes are missing, or the cube is gone: ask again
+        except ServiceUnavailableError, UserError:  # nodes are missing, or the cube is gone: ask again
             return False
         for executed in asked:
             self._access.check_query(executed.cube, executed.query).note(executed.rows)

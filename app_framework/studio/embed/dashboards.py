@@ -49,7 +49,7 @@ def list_cards(dashboard: SavedView) -> list[Card]:
             Card(str(card["cube"]), str(card["view"]) if "view" in card else None, str(card.get("layout", "")))
             for card in cards
         ]
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return []
 
 
@@ -146,7 +146,7 @@ def _list_hidden_names(manager: Manager, cube: str, group: str) -> set[str]:
     viewer = Principal.viewer(group, tenant=group, groups=[group])
     try:
         whole, own = (_list_names(one.describe(cube)) for one in (manager.unrestricted(), manager.seen_by(viewer)))
-    except (ServiceUnavailableError, UserError):
+    except ServiceUnavailableError, UserError:
         return set()
     return whole - own
 

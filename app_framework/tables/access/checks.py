@@ -102,7 +102,7 @@ def prepare_operation(operation: object, place: str = "") -> dict[str, Any]:
                 prepared[sent_as] = _READERS[name](value)
             except InvalidOperationError as error:
                 errors.append(InvalidOperationError(str(error), place + name))
-            except (ValueError, TypeError, OverflowError):
+            except ValueError, TypeError, OverflowError:
                 errors.append(
                     InvalidOperationError(f"{name} is {_KINDS[name]}, and not {shorten(value)}", place + name)
                 )
@@ -138,7 +138,7 @@ def _check_value(operation: Mapping[str, Any], place: str) -> None:
     if operation.get("encoding"):
         try:
             b64decode(value, validate=True)  # type: ignore[arg-type]  # refuses other types
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise InvalidOperationError(f"encoding is base64, but {name} is not valid base64", place + name) from None
 
 

@@ -9,9 +9,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, override
 
 from app_framework._internal.files.damage import check_pages, find_damage
 from app_framework._internal.log_names import SHARED_LOG, LogName, is_log

@@ -8,9 +8,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
-
-from typing_extensions import override
+from typing import Any, override
 
 from app_framework.database.feeding.log_store import LogReader
 from app_framework.tables.log_store import name_stored_log

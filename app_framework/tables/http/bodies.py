@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Annotated, Any, Literal, NotRequired, Self
+from typing import Annotated, Any, Literal, NotRequired, Self, TypedDict
 
 from pydantic import AfterValidator, Field, WithJsonSchema, model_validator
-from typing_extensions import TypedDict
 
 from app_framework.tables import defaults
 from app_framework.tables.access.checks import BODY_BYTES_MAX, OPERATIONS_MAX, TAG_CHARS_MAX, TAGS_MAX

@@ -192,7 +192,7 @@ def _is_database(file: Path, *, is_path: bool) -> bool:
             with file.open("rb") as content:
                 return _HEADER.match(content.read(16)) is not None
         return file.suffix.lower() in _SUFFIXES and (file.is_file() or (is_path and not file.exists()))
-    except (OSError, ValueError):  # the text is no name of a file
+    except OSError, ValueError:  # the text is no name of a file
         return False
 
 

@@ -14,10 +14,9 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, override
 
 import httpx
-from typing_extensions import override
 
 from app_framework._internal.files.disk import replace_file
 from app_framework._internal.system.processes import is_running

@@ -12,11 +12,10 @@ from contextlib import ExitStack
 from functools import partial
 from itertools import permutations
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, override
 from unittest import mock
 
 import httpx
-from typing_extensions import override
 
 from app_framework._internal.current_user import as_application
 from app_framework._internal.files.disk import DiskReserve

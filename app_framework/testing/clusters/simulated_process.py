@@ -10,10 +10,9 @@ from contextvars import Context
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, override
 
 import httpx
-from typing_extensions import override
 
 from app_framework._internal.current_user import as_application
 from app_framework.boot import ApplicationContext, Events, bean

@@ -5,10 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, cast
+from typing import TYPE_CHECKING, Any, NoReturn, cast, override
 from urllib.parse import quote, urlencode
-
-from typing_extensions import override
 
 from app_framework.database.database import Database
 from app_framework.database.model.changes import Change, Commit, Insert

@@ -6,9 +6,7 @@ import asyncio
 import contextvars
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
-
-from typing_extensions import override
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, override
 
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
@@ -163,7 +161,7 @@ class MortalStore(ConsensusStore):
         return await self._alive(self._store.entries)(prefix)
 
     @override
-    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change, None]:
+    async def watch(self, prefix: str = "", *, after: int = 0) -> AsyncGenerator[Change]:
         async for change in self._store.watch(prefix, after=after):
             yield change
 

@@ -34,8 +34,6 @@ def replace_chance(exits: ExitStack, seed: int, is_simulated: Callable[[], bool]
         module = frame.f_globals.get("__name__")
         if module == "tempfile" or not is_simulated():  # other test runs share the folder of temporary files
             return real_bytes(count)
-        while frame.f_code.co_name in ("<listcomp>", "<setcomp>", "<dictcomp>") and frame.f_back is not None:
-            frame = frame.f_back  # they have no frame from Python 3.12 on
         key = f"{seed} {OWNER.get()} {module} {frame.f_code.co_qualname}"
         if key not in sequences:
             sequences[key] = random.Random(key)  # noqa: S311 (a test has no secrets)

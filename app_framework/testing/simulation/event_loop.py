@@ -12,9 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
 from contextlib import suppress
 from heapq import heappop, heappush
 from time import monotonic as real_time_s
-from typing import Any, TypeVar
-
-from typing_extensions import override
+from typing import Any, TypeVar, override
 
 from app_framework.errors import FrameworkError
 from app_framework.testing.virtual_time import OWNER, STALLED_AFTER_S, SimulationLoop

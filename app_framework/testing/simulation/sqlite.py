@@ -14,10 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, override
 from weakref import WeakSet
-
-from typing_extensions import override
 
 from app_framework._internal.backoff import backoff
 from app_framework._internal.files.cuttable_sqlite import CuttableConnection, CuttableCursor

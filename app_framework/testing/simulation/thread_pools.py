@@ -121,7 +121,4 @@ def _run(future: Future[Any], work: Callable[[], Any]) -> None:
 
 def _find_initializer(executor: Any) -> Callable[[], object]:
     """Return the function with which each thread of a pool begins."""
-    if hasattr(executor, "_create_worker_context"):  # from Python 3.14 on
-        return executor._create_worker_context().initialize  # type: ignore[no-any-return]
-    initializer = getattr(executor, "_initializer", None)
-    return partial(initializer, *executor._initargs) if initializer else tuple
+    return executor._create_worker_context().initialize  # type: ignore[no-any-return]

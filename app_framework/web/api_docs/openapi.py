@@ -18,13 +18,12 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, TypedDict, TypeVar
 
 from fastapi.routing import APIRoute, iter_route_contexts
 from pydantic import Field, TypeAdapter
 from starlette.requests import Request
 from starlette.routing import BaseRoute
-from typing_extensions import TypedDict
 
 from app_framework.boot.decorators import mark, marker_of
 from app_framework.security.access_rule import ANYONE, Needs

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeAliasType, TypedDict
 
 from pydantic import BaseModel
-from typing_extensions import TypeAliasType, TypedDict
 
 from app_framework.web.api_docs.openapi import TEXT, about
 

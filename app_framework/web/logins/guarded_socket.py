@@ -80,7 +80,7 @@ class GuardedSocket:
                 await self._send({"type": "websocket.close", "code": self._code, "reason": self._reason})
         except TimeoutError:  # unread messages would keep the connection open
             self._context.abort()
-        except (OSError, RuntimeError):  # it is already closed
+        except OSError, RuntimeError:  # it is already closed
             return
 
     def _cancel_handler(self) -> None:

@@ -15,14 +15,13 @@ from contextvars import copy_context
 from functools import cache, partial, wraps
 from logging import getLogger
 from types import AsyncGeneratorType, FunctionType, GeneratorType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, override
 
 from fastapi import routing
 from fastapi.dependencies import utils
 from fastapi.dependencies.models import Dependant
 from starlette import responses
 from starlette.types import Send
-from typing_extensions import override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import gc
 import math
 import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextvars import Context, copy_context
-from typing import Any, TypeVar
-
-from typing_extensions import override
+from typing import Any, TypeVar, override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.concurrency.deadline import RECEIVED_TIMEOUT, Cleanup, Deadline
@@ -231,7 +228,7 @@ class RequestDeadline(Deadline):
     def _inform(self, task: asyncio.Task[Any]) -> None:
         """Let a cancelled task record the failure, also in the tasks and threads that it starts from now on."""
         if not task.done():
-            _find_context(task).run(RECEIVED_TIMEOUT.set, self)
+            task.get_context().run(RECEIVED_TIMEOUT.set, self)
 
 
 class Cancellation:
@@ -266,14 +263,6 @@ class Cancellation:
 
 
 _cleanups = BackgroundTasks("a request after its deadline")
-
-
-def _find_context(task: asyncio.Task[Any]) -> Context:
-    if sys.version_info >= (3, 12):
-        return task.get_context()
-    else:  # noqa: RET505 - type checkers skip only the branches
-        referents = [getattr(task, "_context", None), *gc.get_referents(task)]  # its own comes before any other
-        return next(referent for referent in referents if isinstance(referent, Context))
 
 
 def guard_own_engines() -> None:

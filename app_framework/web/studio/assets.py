@@ -9,13 +9,13 @@ import re
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
+from typing import override
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
-from typing_extensions import override
 
 from app_framework.web.studio.asset_files import CHART_LIBRARY, STATIC, find_assets
 

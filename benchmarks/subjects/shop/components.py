@@ -59,7 +59,7 @@ class Receipt(BaseModel):
     pieces: int
 
 
-async def open_basket() -> AsyncGenerator[Basket, None]:
+async def open_basket() -> AsyncGenerator[Basket]:
     """Yield a new basket, and empty it after the request."""
     basket = Basket()
     yield basket

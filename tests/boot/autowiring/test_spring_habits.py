@@ -24,7 +24,7 @@ class WithField:
 
 
 class WithQuotedField:
-    pool: "Autowired[Pool]"
+    pool: Autowired[Pool]
 
 
 class Inheriting(WithField):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import timedelta
+from typing import TypedDict
 
 import pytest
 from pydantic import BaseModel, Field as PydanticField
-from typing_extensions import TypedDict
 
 from app_framework import component
 from app_framework.boot import ConfigProperties, Duration, Field

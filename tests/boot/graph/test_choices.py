@@ -12,7 +12,7 @@ class User: ...
 
 
 class Ledger:
-    def __init__(self, audit: "Audit | None") -> None:
+    def __init__(self, audit: Audit | None) -> None:
         self.audit = audit
 
 

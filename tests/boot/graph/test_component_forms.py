@@ -133,7 +133,6 @@ def test_variance_and_bounds_count() -> None:
         assert type(context[Repository[Vat]]) is sources[2]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="the syntax exists from Python 3.12")
 @pytest.mark.parametrize("future", ["", "from __future__ import annotations"])
 def test_the_type_syntax_of_python_3_12(load: Load, future: str) -> None:
     shop = load(f"""
@@ -161,7 +160,7 @@ def test_the_type_syntax_of_python_3_12(load: Load, future: str) -> None:
     assert "'Undefined' is not defined" in ContextRunner(sources=[shop.Broken]).fails().description
 
 
-FUTURES = ["from __future__ import annotations", *([""] if sys.version_info >= (3, 14) else [])]
+FUTURES = ["from __future__ import annotations", ""]
 
 
 @pytest.mark.parametrize("future", FUTURES)

@@ -234,7 +234,7 @@ def test_whatever_the_network_does_everything_seen_has_an_explanation(seed: int)
             value = f"{name}{number}".encode()
             try:
                 await (store.update("k", value, entry.revision) if entry else store.create("k", value))
-            except (ConflictError, NoQuorumError):
+            except ConflictError, NoQuorumError:
                 continue
             except UnknownOutcomeError:
                 history.append(Operation(called, NEVER, act))

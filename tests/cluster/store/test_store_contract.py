@@ -63,8 +63,8 @@ def kind(request: pytest.FixtureRequest, tmp_path: Path) -> StoreKind:
             return JetStreamKind(request.getfixturevalue("three_servers"))
 
 
-def watching(store: ConsensusStore, prefix: str = "", after: int = 0) -> AsyncGenerator[Change, None]:
-    return cast("AsyncGenerator[Change, None]", store.watch(prefix, after=after))
+def watching(store: ConsensusStore, prefix: str = "", after: int = 0) -> AsyncGenerator[Change]:
+    return cast("AsyncGenerator[Change]", store.watch(prefix, after=after))
 
 
 def test_an_entry_is_created_changed_and_deleted(kind: StoreKind) -> None:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import gzip
 import io
 import json
-import sys
 import zipfile
 from collections.abc import Iterator
-from importlib import import_module
+from compression import zstd
 from pathlib import Path
 from typing import Any
 
@@ -43,7 +42,6 @@ schemas:
     cubes:
       sales: {dimensions: {Item: [item]}, measures: {lines: {count: "*"}, revenue: {sum: price}}}
 """
-zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
 ROWS = "/database/tables/sales/rows"
 DELETE = "/database/tables/sales/delete"
 NDJSON, CSV = "application/x-ndjson", "text/csv"

@@ -34,7 +34,6 @@ def format_of(file: Path) -> int:
 def test_a_file_without_a_number_is_migrated(tmp_path: Path) -> None:
     """Its rows, versions and branches stay, and it takes commits; it is migrated once."""
     with tarfile.open(RELEASED) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python has it from 3.11.4
         archive.extract("one/one.duckdb", tmp_path)
     file = tmp_path / "one" / "one.duckdb"
     with duckdb.connect(str(file), read_only=True) as connection:

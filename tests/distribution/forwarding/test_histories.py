@@ -61,7 +61,7 @@ class History:
         """Write through a query node. A refused write must have changed nothing."""
         try:
             getattr(self.draw_world(), method)(table, argument, branch=branch, **more)
-        except (ServiceUnavailableError, NoOwnerError):
+        except ServiceUnavailableError, NoOwnerError:
             assert self.careless[branch] or self.careless["master"]
         else:
             getattr(self.one, method)(table, argument, branch=branch)
@@ -168,7 +168,7 @@ class History:
             world = self.draw_world()
             try:
                 answer = query_as(world, rule, where=where, **query) if rule else world.query(where=where, **query)
-            except (ServiceUnavailableError, QueryError):
+            except ServiceUnavailableError, QueryError:
                 assert excuses, query
                 self.seen["refused"] += 1
                 continue

@@ -126,7 +126,7 @@ LACKED_IN_FILTERS = {"prefix": "kind", "any": "kind", "defined": "kind", "days":
 class Cell:
     """The rows that pass a filter and have some members."""
 
-    business: "Business"
+    business: Business
     name: str
     members: dict = field(default_factory=dict)
     passes: object = None

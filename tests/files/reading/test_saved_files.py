@@ -6,14 +6,13 @@ import csv
 import gzip
 import io
 import json
-import sys
 import tempfile
 import threading
 import zipfile
 from collections.abc import Callable, Iterator
+from compression import zstd
 from datetime import date
 from decimal import Decimal
-from importlib import import_module
 from pathlib import Path
 from xml.sax.saxutils import escape
 
@@ -30,7 +29,6 @@ from tests.examples import sample
 
 pytestmark = pytest.mark.slow
 
-zstd = import_module("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")
 Sale = tuple[int, str, Decimal, date, str, bool, str | None]
 SALES: list[Sale] = [
     (1, "Graz", Decimal("12.50"), date(2024, 12, 31), "04007", True, 'a "quoted" word'),

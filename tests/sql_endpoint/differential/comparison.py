@@ -239,5 +239,5 @@ def _is_close(one: str | None, other: str | None, kind: str, tolerance: float | 
         if kind == "numeric" and len(other.partition(".")[2]) < QUOTIENT_SCALE:
             return Decimal(one) == Decimal(other)
         return math.isclose(float(one), float(other), rel_tol=tolerance, abs_tol=tolerance)
-    except (ValueError, InvalidOperation):
+    except ValueError, InvalidOperation:
         return False

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypedDict
 
 import pytest
 from fastapi import APIRouter
 from pydantic import Field, create_model
 from starlette.responses import Response
-from typing_extensions import TypedDict
 
 from app_framework.testing import Client, ContextRunner
 from app_framework.web.api_docs.openapi import answers
