@@ -33,7 +33,7 @@ _WITH_DUCKDB = """import duckdb
 duckdb.sql("CREATE TABLE sales AS FROM '{file}'")
 duckdb.sql("SELECT city, currency, sum(amount) FROM sales GROUP BY ALL").fetchall()"""
 _WITH_CALAMINE = """import python_calamine
-python_calamine.load_workbook('{file}').get_sheet_by_index(0).to_python()"""
+python_calamine.load_workbook('{file}').get_sheet_by_index(0, load_merged_cells=False).to_python()"""
 
 
 @contextlib.contextmanager

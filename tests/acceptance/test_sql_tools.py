@@ -178,7 +178,9 @@ def test_a_sheet_of_libreoffice_gets_numbers_and_dates(port: int, tmp_path: Path
     for sale in SALES:
         if sale.day < first:
             cells[sale.day, sale.city].append(sale)
-    assert CalamineWorkbook.from_path(tmp_path / "sales.xlsx").get_sheet_by_index(0).to_python() == [
+    assert CalamineWorkbook.from_path(tmp_path / "sales.xlsx").get_sheet_by_index(
+        0, load_merged_cells=False
+    ).to_python() == [
         ["day", "city", "customers", "revenue"],
         *([*key, customers(found), float(revenue(found))] for key, found in sorted(cells.items())),
     ]

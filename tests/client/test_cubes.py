@@ -153,7 +153,7 @@ def test_a_cell_of_an_answer_leads_to_its_rows(sales: Cube) -> None:
         sales.drillthrough({}, columns=["at"], limit=2).to_arrow()
     )
     workbook = CalamineWorkbook.from_filelike(io.BytesIO(sales.drillthrough_xlsx({"city": "Rome"}, columns=["city"])))
-    assert workbook.get_sheet_by_index(0).to_python() == [["city"], ["Rome"]]
+    assert workbook.get_sheet_by_index(0, load_merged_cells=False).to_python() == [["city"], ["Rome"]]
 
 
 def test_several_queries_run_at_once(client: Client) -> None:

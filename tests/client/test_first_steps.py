@@ -86,7 +86,9 @@ def test_one_name_needs_no_list(rides: Cube) -> None:
 
 
 def test_an_answer_can_be_a_workbook(rides: Cube) -> None:
-    sheet = CalamineWorkbook.from_filelike(io.BytesIO(rides.query_xlsx("count", "size"))).get_sheet_by_index(0)
+    sheet = CalamineWorkbook.from_filelike(io.BytesIO(rides.query_xlsx("count", "size"))).get_sheet_by_index(
+        0, load_merged_cells=False
+    )
     assert sheet.to_python()[1:] == [["small", 2.0], ["medium", 2.0], ["large", 1.0]]
 
 

@@ -182,7 +182,7 @@ def test_every_change_reaches_a_workbook_as_a_number(page: Page, url: str) -> No
     page.get_by_role("button", name="Export").click()
     with page.expect_download() as download:
         pivot.choose("Table for Excel")
-    _, *rows = load_workbook(download.value.path()).get_sheet_by_index(0).to_python()
+    _, *rows = load_workbook(download.value.path()).get_sheet_by_index(0, load_merged_cells=False).to_python()
     assert {type(value) for row in rows for value in row[1:]} == {float}
 
 

@@ -476,20 +476,20 @@ def test_the_workbook_is_the_table(pivot: Pivot) -> None:
     with page.expect_download() as download:
         choose(page, "Export", "Table for Excel")
     book = load_workbook(download.value.path())
-    lines = book.get_sheet_by_index(0).to_python()
+    lines = book.get_sheet_by_index(0, load_merged_cells=False).to_python()
     assert lines[0] == ["", "", "Total", "", "fact", "", "plan", ""]
     assert lines[1] == ["item", "day", *["amount", "amount, % of total"] * 3]
     assert lines[2][:4] == ["Total", "", 19, 1]
     assert lines[3][:4] == ["cup", "Total", 7, 7 / 19]
     assert lines[4][:2] == ["cup", date(2025, 2, 1)]
     assert [line[:3] for line in lines[5:]] == [["cup", "Others", 3], ["Others", "", 12]]
-    about = dict(line[:2] for line in book.get_sheet_by_name("about").to_python())
+    about = dict(line[:2] for line in book.get_sheet_by_name("about", load_merged_cells=False).to_python())
     assert about["filter: month"] == "2, 10"
     assert about["link"].startswith(f"{pivot.url}#rows=item,day&columns=version&")
     choose(page, "More", "Hide totals")
     with page.expect_download() as download:
         choose(page, "Export", "Table for Excel")
-    lines = load_workbook(download.value.path()).get_sheet_by_index(0).to_python()
+    lines = load_workbook(download.value.path()).get_sheet_by_index(0, load_merged_cells=False).to_python()
     assert [lines[0], lines[2][:2]] == [["", "", "fact", "", "plan", ""], ["cup", date(2025, 2, 1)]]
 
 
@@ -595,7 +595,7 @@ def test_a_number_shows_its_rows(pivot: Pivot) -> None:
     expect(rows.locator("tbody tr").first).to_contain_text("a|b")
     with page.expect_download() as download:
         rows.get_by_role("button", name="Save for Excel").click()
-    head, *lines = load_workbook(download.value.path()).get_sheet_by_index(0).to_python()
+    head, *lines = load_workbook(download.value.path()).get_sheet_by_index(0, load_merged_cells=False).to_python()
     assert (head[0], sorted(line[0] for line in lines)) == ("city", ["Rome", "a|b"])
     rows.get_by_role("button", name="Close").click()
     expect(rows).to_have_count(0)

@@ -51,7 +51,7 @@ def test_constant_sales_do_not_change_in_a_pivot_table_or_its_exports(page: Page
     with page.expect_download() as download:
         choose(page, "Export", "Table for Excel")
     workbook = load_workbook(download.value.path())
-    cells, about = (workbook.get_sheet_by_index(at).to_python() for at in (0, 1))
+    cells, about = (workbook.get_sheet_by_index(at, load_merged_cells=False).to_python() for at in (0, 1))
     choose(page, "Export", "Copy the table")
     _, *copied, remark = page.evaluate("navigator.clipboard.readText()").splitlines()
     assert {float(str(row[3])) for row in (*lines, *cells[1:], *(line.split("\t") for line in copied))} == {0}

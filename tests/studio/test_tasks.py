@@ -256,7 +256,7 @@ def test_a_table_for_excel(person: Person) -> None:
     person.pivot.open(rows=["airline"], columns=["month"], values=["planes"])
     with person.page.expect_download() as download:
         person.choose("Export", "Table for Excel")
-    lines = load_workbook(download.value.path()).get_sheet_by_index(0).to_python()
+    lines = load_workbook(download.value.path()).get_sheet_by_index(0, load_merged_cells=False).to_python()
     assert [lines[0], lines[1][:2]] == [["airline", "Total", "1", "2", "7"], ["Total", int(planes())]]
 
 

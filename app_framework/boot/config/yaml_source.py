@@ -393,6 +393,7 @@ _SAYINGS: tuple[tuple[str, str, str], ...] = (
         "Close the list with ']'.",
     ),
     ("did not find expected ',' or '}'", "the map that begins in line {line} is not closed", "Close the map with '}'."),
+    ("exceeded maximum nesting depth", "the text is nested too deeply", "Use fewer levels."),
     ("did not find expected node content", "a value is missing", "Close the list or map, or quote the text."),
     ("found unexpected end of stream", "the quoted text that begins here is not closed", "Close the quote."),
     (

@@ -30,6 +30,7 @@ _ASPECTS = {
     "dependency_overrides": "dependency_overrides",
     "on_startup": "startup code",
     "lifespan_context": "startup code",
+    "_lifespan_contexts": "startup code",
 }
 """The attributes of applications, routers and routes that decide what is served and to whom, each with its name."""
 _SETTINGS = ("dependant", "include_context")

@@ -130,7 +130,7 @@ def write_sheet(
     with _opened(path, target.with_suffix(".zip"), file) as book:
         found = _choose_sheet(book, sheet, file)
         details = sheet_details(path, found.name, book.sheet_names.index(found.name), area)
-        merges = details.merged or found.merged_cell_ranges or []
+        merges = details.merged or _list_merged_cells(found)
         if details.without_result:
             raise FileRefusedError(
                 f"the formula in cell {details.without_result} of sheet {found.name!r} has no stored result",
@@ -265,7 +265,7 @@ def list_all_sheets(path: Path, copy: Path, file: str) -> list[str]:
         tables = {sheet.name: _read_wide_rows(sheet)[:1] for sheet in _find_table_sheets(book)}
         headers = [[*map(str, row)] for rows in tables.values() for row in rows]
         for name in (name for name in names if name not in tables):
-            sheet = book.get_sheet_by_name(name)
+            sheet = _load_sheet(book, name)
             cells = (str(cell) for row in sheet.iter_rows() for cell in row if cell != "")
             if sheet.start is not None and has_pasted_rows(cells, headers):
                 reason = f"sheet {name!r} has its whole table in one column"
@@ -289,7 +289,7 @@ def list_other_sheets(path: Path, copy: Path, file: str) -> dict[str, bool]:
     """Return the sheets with values but without a table, each with whether it has the header of another one's table."""
     with _opened(path, copy, file) as book:
         headers = {sheet.name: _read_wide_rows(sheet)[:1] for sheet in _find_table_sheets(book)}
-        others = (book.get_sheet_by_name(name) for name in _names(book) if name not in headers)
+        others = (_load_sheet(book, name) for name in _names(book) if name not in headers)
         return {sheet.name: _read_wide_rows(sheet) in headers.values() for sheet in others if sheet.start is not None}
 
 
@@ -329,7 +329,7 @@ def _choose_sheet(book: CalamineWorkbook, name: str, file: str) -> CalamineSheet
     """Return the named sheet, or the only one with a table."""
     names = _names(book)
     if name in names:
-        return book.get_sheet_by_name(name)
+        return _load_sheet(book, name)
     if name:
         near = near_matches(name, names) or tuple(names[:SHEETS_SHOWN])
         raise FileRefusedError(f"there is no sheet {name!r}", file=file, advice=_advice(near))
@@ -341,6 +341,24 @@ def _choose_sheet(book: CalamineWorkbook, name: str, file: str) -> CalamineSheet
         advice = f"{_advice(chosen)}, or {setting('sheet', ALL_SHEETS)} if all are parts of one table"
         raise FileRefusedError(f"{len(tables)} sheets may have the table", file=file, advice=advice)
     return tables[0]
+
+
+def _load_sheet(book: CalamineWorkbook, name: str) -> CalamineSheet:
+    from python_calamine import MergedCellsNotSupported
+
+    try:
+        return book.get_sheet_by_name(name, load_merged_cells=True)
+    except MergedCellsNotSupported:  # `sheet_details` reads those of OpenDocument
+        return book.get_sheet_by_name(name, load_merged_cells=False)
+
+
+def _list_merged_cells(sheet: CalamineSheet) -> Sequence[Area]:
+    from python_calamine import MergedCellsNotSupported
+
+    try:
+        return sheet.merged_cell_ranges or []
+    except MergedCellsNotSupported:
+        return []
 
 
 def _advice(names: Sequence[str]) -> str:
@@ -356,7 +374,7 @@ def _names(book: CalamineWorkbook) -> list[str]:
 
 def _find_table_sheets(book: CalamineWorkbook) -> list[CalamineSheet]:
     """Return the sheets with a table: two rows with several values. Without such a sheet, all with a value."""
-    filled = [sheet for name in _names(book) if (sheet := book.get_sheet_by_name(name)).start is not None]
+    filled = [sheet for name in _names(book) if (sheet := _load_sheet(book, name)).start is not None]
     return [sheet for sheet in filled if len(_read_wide_rows(sheet)) > 1] or filled
 
 

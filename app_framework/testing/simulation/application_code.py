@@ -10,7 +10,17 @@ from types import FrameType, ModuleType
 from typing import Any, NamedTuple
 
 _FRAMEWORK = Path(__file__).resolve().parents[2]
-_PARTS = ("routes", "router", "original_router", "endpoint", "lifespan_context", "user_middleware", "cls", "app")
+_PARTS = (
+    "routes",
+    "router",
+    "original_router",
+    "endpoint",
+    "lifespan_context",
+    "_lifespan_contexts",
+    "user_middleware",
+    "cls",
+    "app",
+)
 """The attributes in which web applications, routers and middleware have their code."""
 
 

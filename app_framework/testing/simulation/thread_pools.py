@@ -69,7 +69,7 @@ class _PoolOfProcess:
         self._owner = owner
         self._size = DEFAULT_THREADS if executor is None else executor._max_workers
         self._name = "asyncio" if executor is None else executor._thread_name_prefix
-        self._initialize = _find_initializer(executor)
+        self._initialize = tuple if executor is None else executor._create_worker_context().initialize
         self._queue: deque[tuple[Future[Any], Callable[[], Any]]] = deque()
         self._workers: list[threading.Thread] = []
         self._idle: list[threading.Thread] = []
@@ -117,8 +117,3 @@ def _run(future: Future[Any], work: Callable[[], Any]) -> None:
             future.set_exception(error)
         else:
             future.set_result(result)
-
-
-def _find_initializer(executor: Any) -> Callable[[], object]:
-    """Return the function with which each thread of a pool begins."""
-    return executor._create_worker_context().initialize  # type: ignore[no-any-return]

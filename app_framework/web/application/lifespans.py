@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 Lifespan = Callable[[Any], Any]
 State = dict[str, object]
 _MERGED = ("original_context", "nested_context")
-"""The variables in which FastAPI keeps the two lifespans that it has merged, when it includes a router."""
+"""The variables in which FastAPI before 0.171 keeps the two lifespans that it merges, when it includes a router."""
 
 
 @dataclass(frozen=True)
@@ -129,13 +129,11 @@ class Lifespans:
                 return entered.state
         if any(_is_run_of(run, lifespan, app, parents) for run in self._runs if run.owner is not owner):
             return {}
-        captured = _read_captured(lifespan)
-        # A decorator around a merged lifespan, as of instrumentation, has to run, so such a one is not taken apart.
-        if all(name in captured for name in _MERGED) and getattr(lifespan, "__wrapped__", None) is _find_function(
-            lifespan
-        ):
-            original = await self._enter_parts(captured[_MERGED[0]], owner, app, parents)
-            return await self._enter_parts(captured[_MERGED[1]], owner, app, parents) | original
+        if parts := _split_lifespan(lifespan):
+            state: State = {}
+            for part in parts:
+                state = await self._enter_parts(part, owner, app, parents) | state
+            return state
         state = dict(await self._exits.enter_async_context(lifespan(app)) or {})
         self._entered.append(_Entered(lifespan, owner, app, state))
         return state
@@ -179,6 +177,25 @@ class Lifespans:
             is_active = False
             if sys.get_asyncgen_hooks().firstiter is record:  # else another application is starting, and calls ours
                 sys.set_asyncgen_hooks(firstiter=previous)
+
+
+def list_router_lifespans(router: object) -> list[Lifespan]:
+    """Return the list in which a router of FastAPI keeps its lifespan and those of the routers that it includes."""
+    lifespans: list[Lifespan] = getattr(router, "_lifespan_contexts", [])
+    return lifespans
+
+
+def _split_lifespan(lifespan: Lifespan) -> Sequence[Lifespan]:
+    """Return the lifespans that FastAPI has merged into one, the one first whose state has precedence.
+
+    A decorator around a merged lifespan, as of instrumentation, has to run, so such a one is not taken apart.
+    """
+    router = getattr(lifespan, "__self__", None)
+    if lifespan == getattr(router, "_lifespan", None):
+        return [*list_router_lifespans(router)]
+    captured = _read_captured(lifespan)
+    is_bare = getattr(lifespan, "__wrapped__", None) is _find_function(lifespan)
+    return [captured[name] for name in _MERGED] if is_bare and captured.keys() >= {*_MERGED} else []
 
 
 def _is_run_of(run: _Run, lifespan: Lifespan, app: Starlette, parents: Sequence[object]) -> bool:

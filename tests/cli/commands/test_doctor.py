@@ -94,8 +94,8 @@ def test_a_port_in_use_names_its_owner(af: Af, folder: Path) -> None:
 
 
 def test_an_old_python_is_refused() -> None:
-    assert python_finding((3, 10)).level is Severity.FAIL
-    assert python_finding((3, 13)).level is Severity.OK
+    assert python_finding((3, 13)).level is Severity.FAIL
+    assert python_finding((3, 15)).level is Severity.OK
 
 
 def test_the_framework_that_runs_is_the_one_that_is_installed(tmp_path: Path) -> None:

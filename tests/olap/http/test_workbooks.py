@@ -71,7 +71,11 @@ def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
 
 def sheet(content: bytes, name: str | int = 0) -> list[list[object]]:
     book = calamine.load_workbook(io.BytesIO(content))
-    chosen = book.get_sheet_by_name(name) if isinstance(name, str) else book.get_sheet_by_index(name)
+    chosen = (
+        book.get_sheet_by_name(name, load_merged_cells=False)
+        if isinstance(name, str)
+        else book.get_sheet_by_index(name, load_merged_cells=False)
+    )
     return chosen.to_python()
 
 

@@ -118,7 +118,7 @@ def read_csv(response):
 
 def read_workbook(content):
     book = CalamineWorkbook.from_filelike(io.BytesIO(content))
-    (columns, *rows), about = (book.get_sheet_by_index(at).to_python() for at in (0, 1))
+    (columns, *rows), about = (book.get_sheet_by_index(at, load_merged_cells=False).to_python() for at in (0, 1))
     marks = about if book.sheet_names[0].startswith("PARTIAL") else None
     return Result(columns, restore_nulls(rows), marks, hints=[row[1] for row in about if row[0] == "hint"])
 
