@@ -96,7 +96,7 @@ class EntryRow:
 
     def replaced(self, **changes: Any) -> EntryRow:
         """Return the same value with another expiry or other tags."""
-        present = {"expires_ms": self.expires_ms, "tags": self.tags, "encoding": self.encoding}
+        present: dict[str, Any] = {"expires_ms": self.expires_ms, "tags": self.tags, "encoding": self.encoding}
         return EntryRow.create(encoded(self.value), **(present | changes))
 
     def has_value(self, operation: Mapping[str, Any]) -> bool:

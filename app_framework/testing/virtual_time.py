@@ -16,7 +16,7 @@ import asyncio
 import contextvars
 import math
 import selectors
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -188,7 +188,7 @@ class SimulationLoop(VirtualLoop):
     def _new_task(
         self,
         loop: asyncio.AbstractEventLoop,
-        coroutine: Coroutine[Any, Any, T] | Generator[Any, None, T],
+        coroutine: Coroutine[Any, Any, T],
         context: contextvars.Context | None = None,
         **options: Any,
     ) -> asyncio.Task[T]:
@@ -202,7 +202,7 @@ class SimulationLoop(VirtualLoop):
         return task
 
     def _make_task(
-        self, coroutine: Coroutine[Any, Any, T] | Generator[Any, None, T], context: Any, options: Mapping[str, Any]
+        self, coroutine: Coroutine[Any, Any, T], context: Any, options: Mapping[str, Any]
     ) -> asyncio.Task[T]:
         return asyncio.Task(coroutine, loop=self, context=context, **options)
 

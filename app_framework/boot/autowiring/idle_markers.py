@@ -62,7 +62,7 @@ def idle_markers_of_component(definition: Definition) -> Iterator[str]:
     cls = definition.provided_class
     yield from _describe_repeated_markers(definition.target)
     yield from find_dropped_markers(cls)
-    if definition.scope not in ("application", "request"):
+    if str(definition.scope) not in ("application", "request"):  # users may write any text
         yield (
             f"component {definition.name!r} ({definition.origin}) has the unknown scope {definition.scope!r}, and is "
             'created once for each request. Write scope="application" or scope="request"'

@@ -118,6 +118,7 @@ class _DefaultSearch:
         found = await self.finder.members.find_paths(self.view, [self._name], self.query, self.deadline_s, where)
         reached: dict[str, Any] = {}
         for id_, paths in found:
+            member: Any
             for member in members_of([paths], self._name, limit=1):
                 if member is not None:
                     reached[id_] = min(member, reached.get(id_, member))

@@ -416,7 +416,7 @@ class _Explainer:
 
     def _write_query(self, period: Mapping[str, Any]) -> dict[str, Any]:
         """Return a query for the total of a period, of the version that the first result had."""
-        query = self._change_query.query_of(period) | {"levels": []}
+        query: dict[str, Any] = self._change_query.query_of(period) | {"levels": []}
         if self.versions and self._keeps_versions:
             query["version"] = self.versions
         return query

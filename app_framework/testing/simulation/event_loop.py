@@ -8,7 +8,7 @@ import itertools
 import selectors
 import threading
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from heapq import heappop, heappush
 from time import monotonic as real_time_s
@@ -83,7 +83,7 @@ class ProcessLoop(SimulationLoop):
             )
 
     @override
-    def run_until_complete(self, future: Awaitable[T] | Generator[Any, None, T]) -> T:
+    def run_until_complete(self, future: Awaitable[T]) -> T:
         self.refuse_async_test(future)
         return super().run_until_complete(future)
 
@@ -228,7 +228,7 @@ class ProcessLoop(SimulationLoop):
 
     @override
     def _make_task(
-        self, coroutine: Coroutine[Any, Any, T] | Generator[Any, None, T], context: Any, options: Mapping[str, Any]
+        self, coroutine: Coroutine[Any, Any, T], context: Any, options: Mapping[str, Any]
     ) -> asyncio.Task[T]:
         if context is not None and OWNER not in context and OWNER.get():
             context.run(OWNER.set, OWNER.get())  # a task that starts with no variables still dies with its process

@@ -187,7 +187,7 @@ class BoundedHeads(HttpToolsProtocol):
         self._stop_waiting()
         super().connection_lost(exc)
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Read data from the client, and measure the head."""
         if self._refusal is not None:
             return
