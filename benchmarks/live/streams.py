@@ -12,16 +12,19 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from random import Random
+from typing import TYPE_CHECKING
 
 import httpx
 import nats
 import orjson
-import psutil
 
 from app_framework.messaging.server import free_port
 from app_framework.messaging.server_binary import find_binary
 from benchmarks.comparison import Case, Target
 from benchmarks.processes import af, python, served
+
+if TYPE_CHECKING:
+    import psutil
 
 BY_HAND = "nats-py, Arrow and DuckDB by hand"
 STEADY_EVENTS = 4_000
@@ -146,6 +149,8 @@ class _Reader:
 
 
 def _start_readers(stack: contextlib.ExitStack, folder: Path, url: str, length: int) -> tuple[_Reader, _Reader]:
+    import psutil  # only `make peers` installs it, and the tests import this module
+
     ours, theirs = f"ours{length}", f"theirs{length}"
     for stream in (ours, theirs):
         (folder / stream).mkdir()
