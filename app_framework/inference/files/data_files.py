@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
-from os.path import commonprefix
 from pathlib import Path, PurePath
 
+from app_framework._internal.prefixes import find_common_prefix
 from app_framework.database.lakes.folder import Folder
 from app_framework.database.model.schema import Table
 from app_framework.database.model.source import MissingFileError, Source, shown
@@ -398,7 +398,7 @@ def _name_sheets(sheets: Sequence[str]) -> str:
 
 
 def _find_common_name(names: Sequence[str]) -> str:
-    common = re.sub(r"[\d_]+$", "", commonprefix(names))  # noqa: RUF071 - names, not paths
+    common = re.sub(r"[\d_]+$", "", find_common_prefix(names))
     return common if len(common) > 2 else ""
 
 

@@ -6,9 +6,9 @@ import glob
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
-from os.path import commonprefix
 from pathlib import Path
 
+from app_framework._internal.prefixes import find_common_prefix
 from app_framework.files.file_names import is_remote
 from app_framework.inference.files.file_groups import DataFile, cut_at_period, locate_file, name_series, remove_suffixes
 from app_framework.inference.files.folder_tree import FolderTree, is_data_file
@@ -43,7 +43,7 @@ def _generalise(names: Sequence[str], *, keeps_year: bool) -> str:
     """
     if len({*names}) == 1:
         return glob.escape(names[0])
-    shared = commonprefix([name if keeps_year else cut_at_period(name) for name in names])  # noqa: RUF071 - names
+    shared = find_common_prefix([name if keeps_year else cut_at_period(name) for name in names])
     return glob.escape(re.sub(r"[^\W_]+$", "", shared) if keeps_year else shared) + "*"
 
 
