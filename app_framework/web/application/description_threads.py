@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 from fastapi import FastAPI
+from fastapi.routing import APIRoute
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route, request_response
@@ -20,12 +21,19 @@ DESCRIBING = threading.Lock()
 def describe_in_thread(app: FastAPI) -> None:
     """Move FastAPI's own handler of `/openapi.json` to a thread. It is a coroutine that awaits nothing."""
     for route in app.routes:
-        if (
-            type(route) is Route
-            and route.path == app.openapi_url
-            and route.endpoint.__module__ == "fastapi.applications"
-        ):
+        if not isinstance(route, Route) or route.path != app.openapi_url:
+            continue
+        if route.endpoint.__module__ != "fastapi.applications":
+            continue
+        if isinstance(route, APIRoute):  # from FastAPI 0.171 on, it has the dependencies of the application
+            route.dependant.call = partial(_await_description, route.endpoint)
+        else:
             route.app = request_response(partial(_describe, route.endpoint))
+
+
+async def _await_description(handler: Callable[[Request], Coroutine[Any, Any, Response]], req: Request) -> Response:
+    """Create the description in a thread. FastAPI passes the request by this name."""
+    return await asyncio.to_thread(_describe, handler, req)
 
 
 def _describe(handler: Callable[[Request], Coroutine[Any, Any, Response]], request: Request) -> Response:
