@@ -98,6 +98,13 @@ def sell(shops):
     return shops.poll(0)["rows"][0][0]
 
 
+def sell_on_both(shops):
+    """Add an order that both nodes have, because a clock that skips time overstates the age of signals."""
+    shops.add_order("alp", 1)
+    shops.poll(1)  # first, because the other one sends the signal
+    return shops.poll(0)["rows"][0][0]
+
+
 def test_pages_show_a_change_that_only_the_node_of_their_websockets_has(browser, site, shops, relay):
     revenue = sell(shops)
     visitor = Visitor(browser, site).open(revenue, follows=True)
@@ -117,7 +124,7 @@ def test_pages_show_a_change_that_only_the_node_of_their_websockets_has(browser,
 
 def test_a_silent_connection_is_noticed_within_a_minute(browser, site, shops, relay):
     browser.clock.install()
-    visitor = Visitor(browser, site).open(sell(shops), follows=True)
+    visitor = Visitor(browser, site).open(sell_on_both(shops), follows=True)
     browser.clock.fast_forward(30_000)
     visitor.wait_for_messages("pong", 3)
     browser.clock.fast_forward(20_000)
@@ -126,7 +133,7 @@ def test_a_silent_connection_is_noticed_within_a_minute(browser, site, shops, re
     browser.clock.fast_forward(10_000)
     visitor.wait_for_messages("pong", 6)
     relay.silence_sockets()
-    revenue = sell(shops)
+    revenue = sell_on_both(shops)
     ports = relay.ports
     relay.ports = {**ports, True: site.server_port}  # it refuses WebSockets
     held = []
@@ -154,14 +161,14 @@ def test_cards_and_followers_recover_after_any_error(browser, site, shops):
     browser.route("**/period", lambda route: route.fulfill(**internal), times=1)
     visitor.page.evaluate(EMBED, STAFF)
     visitor.page.evaluate(FOLLOW, arg=True)
-    revenue = sell(shops)
+    revenue = sell_on_both(shops)
     visitor.wait_until(lambda: visitor.number.all_inner_texts() == [f"{revenue:,}"], step_ms=200)
 
     responses = [{"status": status, **html} for status in (200, 403, 404, 429)]
     for response in [*responses, {"status": 403, "json": {"code": "FORBIDDEN", "retryable": False}}]:
         pattern = "**/query" if "body" in response else "**/cubes/query"  # a refusal by the node ends `follow`
         browser.route(pattern, lambda route, _, response=response: route.fulfill(**response))
-        revenue = sell(shops)
+        revenue = sell_on_both(shops)
         expect(visitor.card.get_by_role("status")).not_to_be_empty()
         browser.unroute(pattern)
         shown = [f"{revenue:,}"], revenue
@@ -172,10 +179,10 @@ def test_cards_and_followers_recover_after_any_error(browser, site, shops):
 
 def test_a_reload_that_hangs_is_dimmed_and_then_repeated(browser, site, shops):
     browser.clock.install()
-    visitor = Visitor(browser, site).open(sell(shops))
+    visitor = Visitor(browser, site).open(sell_on_both(shops))
     held = []
     browser.route("**/cubes/query", lambda route: held.append(route), times=1)
-    revenue = sell(shops)
+    revenue = sell_on_both(shops)
     visitor.wait_until(lambda: held)
     browser.clock.fast_forward(10_000)
     assert visitor.card.get_attribute("aria-busy") == "true"
@@ -185,7 +192,7 @@ def test_a_reload_that_hangs_is_dimmed_and_then_repeated(browser, site, shops):
 def test_a_token_function_that_hangs_is_called_again(browser, site, shops):
     browser.clock.install()
     visitor = Visitor(browser, site)
-    revenue = sell(shops)
+    revenue = sell_on_both(shops)
     visitor.page.evaluate("() => { window.getToken = () => (delete window.getToken, new Promise(() => {})); }")
     visitor.page.evaluate(EMBED, STAFF)
     visitor.wait_until(lambda: visitor.page.evaluate("!window.getToken"))
