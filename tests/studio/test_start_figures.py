@@ -119,7 +119,7 @@ def test_saved_views_and_dashboards_open_from_the_start_page(page: Page, url: st
     page.get_by_role("link", name="Monday & more").click()
     expect(card(page, MARKUP).get_by_test_id("number")).to_have_text("6")
     page.goto(f"{url}/studio")
-    page.get_by_role("link", name=MARKUP).click()
+    page.get_by_role("region", name="Saved views").get_by_role("link", name=MARKUP).click()
     Pivot(page, url).shows(("Total", "6"))
 
 
