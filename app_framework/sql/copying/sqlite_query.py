@@ -11,7 +11,7 @@ from sqlalchemy import Connection, MetaData, make_url, text, types
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.quoting import literal, quote
-from app_framework.sql.copying.table_query import DescribedQuery, QueryColumn
+from app_framework.sql.copying.table_query import NO_TYPE, DescribedQuery, QueryColumn
 from app_framework.sql.database import SqlDatabase
 
 _UUID = QueryColumn(DataType.parse("uuid"))
@@ -30,12 +30,24 @@ class SqliteQuery(DescribedQuery):
 
     @override
     def columns(self, connection: Connection) -> Mapping[str, QueryColumn]:
-        columns = super().columns(connection)
-        uuids = self._find_uuids(connection)
-        return {name: _UUID if name in uuids and not column.is_refused else column for name, column in columns.items()}
+        columns = dict(super().columns(connection))
+        for name, traced in self._trace_types(connection).items():
+            if name in columns and traced == "UUID" and not columns[name].is_refused:
+                columns[name] = _UUID
+            elif name in columns and traced == "BLOB":  # from SQLite 3.41 on, views say so for columns without a type
+                columns[name] = QueryColumn(None, NO_TYPE)
+        return columns
 
-    def _find_uuids(self, connection: Connection) -> set[str]:
-        """Return the columns with UUIDs. SQLite traces them through an empty copy of the schema that declares them."""
+    def _mark_type(self, table: str, column: str, declared: str) -> str:
+        """Return the type that a column gets in the copy of the schema, where only those without one are `BLOB`."""
+        if (table.lower(), column.lower()) in self._uuids:
+            return "UUID"
+        if "BLOB" in declared.upper():
+            return "BYTES"
+        return literal(declared) if declared else ""
+
+    def _trace_types(self, connection: Connection) -> dict[str, str]:
+        """Return the marked type of each column. SQLite traces them through an empty copy of the schema."""
         listed = text("SELECT type, name, sql FROM sqlite_master WHERE type = 'view' OR type = 'table' AND rootpage")
         describe = text("SELECT name, type FROM pragma_table_xinfo(:table)")
         with closing(sqlite3.connect(":memory:")) as copy:
@@ -44,15 +56,15 @@ class SqliteQuery(DescribedQuery):
                     copy.execute(sql)
                 elif not table.startswith("sqlite_"):
                     columns = ", ".join(
-                        f"{quote(name)} {'UUID' if (table.lower(), name.lower()) in self._uuids else literal(declared)}"
+                        f"{quote(name)} {self._mark_type(table, name, declared)}"
                         for name, declared in connection.execute(describe, {"table": table})
                     )
                     copy.execute(f"CREATE TABLE {quote(table)} ({columns})")
             with suppress(sqlite3.Error):  # the copy lacks virtual tables, and the functions of the application
                 copy.execute(f"CREATE TEMP VIEW app_framework_columns AS {self.sql}")
                 found = copy.execute("SELECT name, type FROM pragma_table_info('app_framework_columns')")
-                return {name for name, declared in found if declared.upper() == "UUID"}
-        return set()
+                return {name: declared.upper() for name, declared in found}
+        return {}
 
 
 def _is_uuid(kind: types.TypeEngine[Any]) -> bool:
