@@ -477,7 +477,7 @@ def test_errors_in_a_binary_workbook_are_doubts() -> None:
         archive.writestr("xl/workbook.bin", entry + write_record(144) + write_record(132))
         relation = '<Relationships><Relationship Id="rId1" Target="worksheets/sheet1.bin"/></Relationships>'
         archive.writestr("xl/_rels/workbook.bin.rels", relation)
-        archive.writestr("xl/worksheets/sheet1.bin", sheet)
+        archive.writestr("xl/worksheets/sheet1.bin", sheet + write_record(130))
     assert follow_advice("#REF! in B3") == [5]
 
 
