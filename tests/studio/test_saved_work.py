@@ -232,7 +232,7 @@ def test_a_reader_tells_a_private_copy_from_the_shared_one(chromium: Browser, st
         ):
             page.goto(store.url + path)
             links = page.get_by_role("link", name="Monday")
-            expect(links).to_have_text(["Monday Items", "Monday In this browser \u00b7 Items"])
+            expect(links).to_have_text(["MondayItems", "MondayIn this browser \u00b7 Items"])
             links.nth(at).click()
             expect(card(page, "Items")).to_have_attribute("data-wide", wide)
             expect(page.get_by_test_id("view")).to_have_text("Monday" + "In this browser" * at + "SaveSave as\u2026")

@@ -7,7 +7,7 @@ import { addressOfPath, request } from "../request.js";
 
 const PAGE = "/studio/dashboards";
 
-const drawLink = (href, name, about) => el("li", {}, el("a", { href, title: about }, el("strong", {}, name), " ", el("span", {}, about)));
+const drawLink = (href, name, about) => el("li", {}, el("a", { href, title: about }, el("strong", {}, name), el("span", {}, about)));
 const drawList = (title, links) => el("section", { class: "saved-links", "aria-label": title }, el("h2", {}, title), el("ul", { class: "links" }, links));
 const markPrivate = ({ isShared }, about) => (isShared ? about : `In this browser \u00b7 ${about}`);
 
