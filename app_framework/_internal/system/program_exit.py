@@ -121,14 +121,21 @@ def list_busy(threads: Iterable[threading.Thread]) -> dict[threading.Thread, Fra
 
 
 def _is_awaited(thread: threading.Thread) -> bool:
-    return thread.is_working if isinstance(thread, DaemonThread) else not thread.daemon
+    if isinstance(thread, DaemonThread):
+        return thread.is_working
+    return not thread.daemon or _is_of_anyio(thread)
+
+
+def _is_of_anyio(thread: threading.Thread) -> bool:
+    """Return whether a thread is one of those that run request handlers. They are daemons, but may be inside DuckDB."""
+    return type(thread).__module__.startswith("anyio.")
 
 
 def _is_idle(thread: threading.Thread, frame: FrameType) -> bool:
     """Return whether a thread is a pool's worker waiting for work, which ends by itself when Python exits."""
     if frame.f_code.co_filename == concurrent.futures.thread.__file__ and frame.f_code.co_name == "_worker":
         return True
-    if not type(thread).__module__.startswith("anyio."):
+    if not _is_of_anyio(thread):
         return False
     called = [caller.f_code for caller, _ in traceback.walk_stack(frame)]
     runs = next((index for index, code in enumerate(called) if code is type(thread).run.__code__), 0)

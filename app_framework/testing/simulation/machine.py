@@ -214,8 +214,11 @@ class SimulatedMachine(ProcessHost):
     def _separate_thread_limits(self) -> None:
         """Give each process its own limit of threads for routes, because a killed one never returns its share."""
         import anyio
+        from anyio._backends import _asyncio as backend
         from anyio._backends._asyncio import AsyncIOBackend
 
+        # anyio has one pool for the whole program, which would mix real and simulated threads.
+        self.replace(backend, "_threadpool", backend.WorkerThreadPool(max_idle_time=None))
         real = AsyncIOBackend.current_default_thread_limiter
         limiter_of = cache(lambda _: anyio.CapacityLimiter(40))
         limiter = self._for_processes(real, lambda: limiter_of(OWNER.get()))

@@ -17,6 +17,8 @@ from logging import getLogger
 from types import AsyncGeneratorType, FunctionType, GeneratorType
 from typing import Any, TypeVar, override
 
+from anyio import CancelScope, to_thread
+from anyio.lowlevel import checkpoint_if_cancelled
 from fastapi import routing
 from fastapi.dependencies import utils
 from fastapi.dependencies.models import Dependant
@@ -37,6 +39,7 @@ _IS_WATCHED = "_af_closes_generator"
 def install() -> None:
     """Wrap the functions, once for each process."""
     for owner, name, wrap in (
+        (to_thread, "run_sync", _wrap_waits),
         (routing, "run_in_threadpool", _wrap_calls),
         (utils, "run_in_threadpool", _wrap_calls),
         (utils, "contextmanager_in_threadpool", _wrap_dependencies),
@@ -159,6 +162,19 @@ class _Stream(_ThreadedWork):
         items, self._items = self._items, iter(())  # another kind of iterator may be the last to refer to a generator
         if isinstance(items, GeneratorType):
             items.close()
+
+
+def _wrap_waits(run_sync: Callable[..., Awaitable[Any]]) -> Callable[..., Any]:
+    """Let a request that is stopped leave its thread behind. anyio would wait for it, and it may never end."""
+
+    async def run(function: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
+        if options.get("abandon_on_cancel") or not isinstance(CURRENT_DEADLINE.get(), RequestDeadline):
+            return await run_sync(function, *arguments, **options)
+        await checkpoint_if_cancelled()
+        with CancelScope(shield=True):  # as anyio promises, its own scopes still wait for the thread
+            return await run_sync(function, *arguments, **options | {"abandon_on_cancel": True})
+
+    return run
 
 
 def _wrap_calls(run_in_thread: Callable[..., Any]) -> Callable[..., Any]:
