@@ -180,9 +180,8 @@ def test_one_of_three_nodes_gets_its_data_back(
     assert not find_refused(a.client)
 
 
-@pytest.mark.parametrize(
-    "way", [pytest.param("zeros", marks=pytest.mark.slow), pytest.param("noise", marks=pytest.mark.acceptance)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["zeros", "noise"])
 def test_large_replicas_are_replaced_while_they_run(
     distribution: DistributionTestHelper, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, way: str
 ) -> None:

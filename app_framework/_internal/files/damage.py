@@ -85,11 +85,19 @@ def refuse_zeros(text: str) -> str:
 
 def is_corruption(error: BaseException) -> bool:
     """Return whether an error of SQLite says that a file is damaged, rather than full, locked or read-only."""
-    return str(getattr(error, "sqlite_errorname", "")).startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))
+    name = str(getattr(error, "sqlite_errorname", ""))
+    return name.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")) or _is_undecodable(error)
+
+
+def _is_undecodable(error: object) -> bool:
+    """Return whether a stored text is no longer UTF-8. Python finds that, not SQLite, so the error has no code."""
+    return isinstance(error, sqlite3.OperationalError) and str(error).startswith("Could not decode to UTF-8")
 
 
 def describe_corruption(finding: object) -> str:
     """Return a finding as the end of a sentence about a file."""
+    if _is_undecodable(finding):  # its message quotes the user's data
+        finding = "a value has other bytes in place of text"
     return f"is truncated or damaged ({finding})"
 
 
