@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks
@@ -23,31 +24,18 @@ _logger = logging.getLogger(__name__)
 RETRY_S = 0.5
 
 
+@dataclass(eq=False, repr=False)
 class DistributionRunner:
-    """Keeps the cubes open in the cluster that their node belongs to.
+    """Keeps the cubes open in the cluster that their node belongs to."""
 
-    Args:
-        distribution: the data cubes and query cubes.
-        manager: the manager, whose model may change.
-        node: the node in its cluster; None without a cluster.
-        cluster: the namespace of the cubes without a cluster.
-        join_timeout_s: how long the start waits for the data cubes that query cubes need.
-    """
+    distribution: Distribution  # the data cubes and query cubes
+    manager: Manager  # the manager, whose model may change
+    node: ClusterNode | None  # the node in its cluster; None without a cluster, and after the stop
+    _: KW_ONLY
+    cluster: str  # the namespace of the cubes without a cluster
+    join_timeout_s: float  # how long the start waits for the data cubes that query cubes need
 
-    def __init__(
-        self,
-        distribution: Distribution,
-        manager: Manager,
-        node: ClusterNode | None,
-        *,
-        cluster: str,
-        join_timeout_s: float,
-    ) -> None:
-        self._distribution = distribution
-        self._manager = manager
-        self._node = node  # None after the stop
-        self._cluster = cluster
-        self._join_timeout_s = join_timeout_s
+    def __post_init__(self) -> None:
         self._entered = ""  # the id of the cluster in which the cubes are open
         self._epoch = -1
         self._members_changed = asyncio.Event()
@@ -57,15 +45,15 @@ class DistributionRunner:
 
     async def start(self) -> None:
         """Open the cubes. If the node is not yet a member of a cluster, they are opened when it is one."""
-        distribution = self._distribution
+        distribution = self.distribution
         loop = asyncio.get_running_loop()
-        self._manager.listen(lambda change: self._note_model(change, loop))
-        if self._node is None:
-            await distribution.open(self._cluster)
+        self.manager.listen(lambda change: self._note_model(change, loop))
+        if self.node is None:
+            await distribution.open(self.cluster)
         else:
-            self._follow_cluster(self._node)
+            self._follow_cluster(self.node)
             await self._enter()
-        if not await distribution.settle(self._join_timeout_s):
+        if not await distribution.settle(self.join_timeout_s):
             if distribution.has_only_parts:
                 _logger.warning("some parts of cubes are not ready yet; the health of the node lists them")
             else:
@@ -77,29 +65,29 @@ class DistributionRunner:
     async def stop(self) -> None:
         """Close the cubes. They do not leave: query cubes that need them wait until they are back."""
         self._end_listening()
-        self._node = None
+        self.node = None
         await self._tasks.stop()
-        await self._distribution.close()
+        await self.distribution.close()
 
     def _follow_cluster(self, node: ClusterNode) -> None:
         node.on_entered(lambda: self._tasks.start(self._enter(), "opening"))
         # `placement` is read each time, because the model may change.
-        node.list_lost_copies = lambda: self._distribution.placement.list_lost_copies()  # noqa: PLW0108
-        node.warning_sources.append(lambda: self._distribution.placement.list_differences())  # noqa: PLW0108
+        node.list_lost_copies = lambda: self.distribution.placement.list_lost_copies()  # noqa: PLW0108
+        node.warning_sources.append(lambda: self.distribution.placement.list_differences())  # noqa: PLW0108
         self._end_listening = node.listen(self._note_view)
         self._tasks.start(self._follow_members(), "following the members")
 
     async def _enter(self) -> None:
         """Open the cubes in the cluster that the node belongs to now."""
         async with self._changing:
-            node = self._node
+            node = self.node
             if node is None or node.cluster_uid == self._entered:
                 return
             if self._entered:
-                await self._distribution.close()
+                await self.distribution.close()
             self._entered = node.cluster_uid
             if self._entered:
-                await self._distribution.open(node.view().cluster_id)
+                await self.distribution.open(node.view().cluster_id)
                 self._members_changed.set()
 
     def _note_view(self, view: ClusterView) -> None:
@@ -110,12 +98,12 @@ class DistributionRunner:
     async def _follow_members(self) -> None:
         """Stop requiring nodes that were removed, and take part again when this node is a member again."""
         logged = ""
-        while self._node is not None:
+        while self.node is not None:
             await self._members_changed.wait()
             self._members_changed.clear()
             try:
                 if self._entered:
-                    await self._distribution.forget(self._node.read_members)
+                    await self.distribution.forget(self.node.read_members)
                 logged = ""
             except (ServiceUnavailableError, UserError) as error:
                 if str(error) != logged:
@@ -131,7 +119,7 @@ class DistributionRunner:
             loop.call_soon_threadsafe(self._exchange_cubes)
 
     def _exchange_cubes(self) -> None:
-        self._tasks.start(self._distribution.exchange(self._manager.unrestricted().cubes), "following the model")
+        self._tasks.start(self.distribution.exchange(self.manager.unrestricted().cubes), "following the model")
 
 
 def _log_required_nodes(cube: QueryCube) -> None:

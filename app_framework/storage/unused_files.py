@@ -14,6 +14,7 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
 
 from app_framework._internal.files.damage import describe_quarantined
@@ -28,32 +29,19 @@ RETRY_S = 2.0
 _ITEM = re.compile(r"(?P<name>[^.]+)-(?P<id>[0-9a-f]{16})(?:\..+)?")
 
 
+@dataclass(eq=False, repr=False)
 class UnusedFiles:
-    """The unused files in the folder of databases, or in that of keyed tables.
+    """The unused files in the folder of databases, or in that of keyed tables."""
 
-    Args:
-        folder: the folder.
-        prefix: the prefix of the records in the consensus store.
-        store: returns the consensus store.
-        used: returns the ids of the databases or tables that this node uses.
-        content: the SQLite tables in which a file has its data.
-    """
+    folder: Path
+    prefix: str  # the prefix of the records in the consensus store
+    store: Callable[[], ConsensusStore]  # returns the consensus store
+    used: Callable[[], Collection[str]]  # returns the ids of the databases or tables that this node uses
+    content: Sequence[str]  # the SQLite tables in which a file has its data
 
-    def __init__(
-        self,
-        folder: Path,
-        prefix: str,
-        store: Callable[[], ConsensusStore],
-        used: Callable[[], Collection[str]],
-        content: Sequence[str],
-    ) -> None:
+    def __post_init__(self) -> None:
         self.pending: set[str] = set()
         """The ids whose files are being made, before they have a record."""
-        self._folder = folder
-        self._prefix = prefix
-        self._store = store
-        self._used = used
-        self._content = content
         self._deleted: set[str] = set()
         self._retained: dict[str, list[Path]] = {}
         self._due = asyncio.Event()
@@ -61,7 +49,7 @@ class UnusedFiles:
 
     def describe(self) -> str:
         """Return the retained files and what to do with them; empty without any."""
-        return "; ".join(filter(None, (self._describe_unused(), describe_quarantined(self._folder))))
+        return "; ".join(filter(None, (self._describe_unused(), describe_quarantined(self.folder))))
 
     def _describe_unused(self) -> str:
         retained = [
@@ -113,7 +101,7 @@ class UnusedFiles:
                     if self._is_unused(id_):
                         await self._delete_or_retain(name, id_, paths)
             except (FrameworkError, OSError) as error:
-                _logger.debug("unused files in %s are checked later: %s", self._folder, error)
+                _logger.debug("unused files in %s are checked later: %s", self.folder, error)
                 self.check_soon()
                 return False
             return True
@@ -121,18 +109,18 @@ class UnusedFiles:
     def _list_items(self) -> dict[tuple[str, str], list[Path]]:
         """Return the files and folders by the name and id of their database or table."""
         items = defaultdict(list)
-        for path in sorted(self._folder.glob("*")):
+        for path in sorted(self.folder.glob("*")):
             if found := _ITEM.fullmatch(path.name):
                 items[found["name"], found["id"]].append(path)
         return items
 
     def _is_unused(self, id_: str) -> bool:
-        return id_ not in self.pending and id_ not in self._used()
+        return id_ not in self.pending and id_ not in self.used()
 
     async def _delete_or_retain(self, name: str, id_: str, paths: Sequence[Path]) -> None:
         has_rows = await asyncio.to_thread(self._inspect, paths)
         files = [file for file in has_rows if has_rows[file]]
-        entry, deletion = await self._store().read([f"{self._prefix}.{name}", deletion_key(id_)])
+        entry, deletion = await self.store().read([f"{self.prefix}.{name}", deletion_key(id_)])
         record = json.loads(entry.value) if entry is not None else {}
         has_record = record.get("id") == id_
         is_live = bool(record) and not record.get("is_deleted")
@@ -160,7 +148,7 @@ class UnusedFiles:
     def _has_rows(self, file: Path) -> bool:
         try:
             with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=rw", uri=True)) as connection:
-                statements = (f"SELECT 1 FROM {table} LIMIT 1" for table in self._content)  # noqa: S608 (constants)
+                statements = (f"SELECT 1 FROM {table} LIMIT 1" for table in self.content)  # noqa: S608 (constants)
                 return any(connection.execute(statement).fetchall() for statement in statements)
         except sqlite3.Error:
             return True  # a damaged file may still be worth something

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING, cast
 
 from app_framework.olap.model.definition import PeriodTraits
@@ -81,41 +81,30 @@ class _Date:
     above: tuple[NaiveLevel, ...]  # the other levels above the date
 
 
+@dataclass(eq=False, repr=False)
 class NaiveCalendars:
     """Builds the calendars of some rows when they are first needed.
-
-    Args:
-        model: the names of the cube as columns of `rows`.
-        columns: the columns that levels can read.
-        periods: what was decided about levels of time when the model was built. It counts as part of the model.
-        run: returns the rows of a statement.
-        create: makes a table with a name from a statement.
 
     Attributes:
         fetch_days: called with the columns that `rows` needs next, if it is not loaded completely.
         fetch_table: makes a table from a statement over the tables of the cube; None if only drillthroughs give rows.
     """
 
-    def __init__(
-        self,
-        model: NaiveModel,
-        columns: Columns,
-        periods: Mapping[str, PeriodTraits],
-        *,
-        run: Callable[[str], list[Row]],
-        create: Callable[[str, str], None],
-    ) -> None:
-        self._periods = periods
-        self._model = model
-        self._columns = columns
-        self._run = run
-        self._create = create
+    model: NaiveModel  # the names of the cube as columns of `rows`
+    columns: Columns  # the columns that levels can read
+    # What was decided about levels of time when the model was built. It counts as part of the model.
+    periods: Mapping[str, PeriodTraits]
+    _: KW_ONLY
+    run: Callable[[str], list[Row]]  # returns the rows of a statement
+    create: Callable[[str, str], None]  # makes a table with a name from a statement
+
+    def __post_init__(self) -> None:
         self.fetch_days: Callable[[Collection[str]], None] = lambda _: None
         self.fetch_table: Callable[[str, str], None] | None = None
         self._joined: list[list[str]] = []
-        if isinstance(columns, NaiveColumns):
-            self.fetch_table = create
-            self._joined = [model.read(*pair) for pair in columns.joined_dates()]
+        if isinstance(self.columns, NaiveColumns):
+            self.fetch_table = self.create
+            self._joined = [self.model.read(*pair) for pair in self.columns.joined_dates()]
         self._dates: dict[str, _Date] = {}
         self._days: dict[str, tuple[str, list[NaiveLevel]]] = {}
         self._built: dict[tuple[object, ...], NaiveCalendar | None] = {}
@@ -147,11 +136,11 @@ class NaiveCalendars:
 
     def read_traits(self, level: NaiveLevel) -> PeriodTraits:
         """Return what was decided about a level when the model was built."""
-        return self._periods.get(level.full_name, PeriodTraits())
+        return self.periods.get(level.full_name, PeriodTraits())
 
     def is_dated(self, level: NaiveLevel) -> bool:
         """Return whether a level belongs to a date, even if its members come back, as seasons do."""
-        return any(self._find_date(other, level) for other in self._model.levels.values() if other.family in TIMES)
+        return any(self._find_date(other, level) for other in self.model.levels.values() if other.family in TIMES)
 
     def is_same_date(self, level: NaiveLevel, way: NaiveLevel) -> bool:
         """Return whether a level is computed from the date of another one, or is in its calendar table."""
@@ -169,7 +158,7 @@ class NaiveCalendars:
         if (table, members) not in self._stretches:
             known = f"NOT list_contains([{members.replace(', ', ' IS NULL, ')} IS NULL], true)"
             numbered = f"SELECT *, row_number() OVER (ORDER BY {DAY}) AS calendar_row FROM {named(table)}"
-            self._stretches[table, members] = not self._run(
+            self._stretches[table, members] = not self.run(
                 f"SELECT 1 FROM ({numbered} WHERE isfinite({DAY}) AND {known}) GROUP BY {members}"
                 " HAVING max(calendar_row) - min(calendar_row) >= count(*) LIMIT 1"
             )
@@ -180,13 +169,13 @@ class NaiveCalendars:
         table = named(calendar.table)
         starts = f"SELECT {by.before(START)} FROM {table} WHERE {DAY} BETWEEN {calendar.first} AND {calendar.last}"
         inside = f"SELECT 1 FROM {table} WHERE {DAY} <> {START} AND {DAY} IN ({starts}) LIMIT 1"
-        return not self._run(inside)
+        return not self.run(inside)
 
     def is_sorted(self, table: str, levels: Sequence[NaiveLevel]) -> bool:
         """Return whether the members of some levels sort in the order of time, unlike the months of a fiscal year."""
         members = f"ROW({', '.join(level.column for level in levels)})"
         known = " AND ".join(f"{level.column} IS NOT NULL" for level in levels)
-        return not self._run(
+        return not self.run(
             f"SELECT 1 FROM {named(table)} WHERE isfinite({DAY}) AND {known}"
             f" QUALIFY {members} < lag({members}) OVER (ORDER BY {DAY}) LIMIT 1"
         )
@@ -195,7 +184,7 @@ class NaiveCalendars:
 
     def _find_date(self, level: NaiveLevel, having: NaiveLevel) -> _Date | None:
         """Return the date that a level is computed from, or that stands below it, if a level belongs to it."""
-        model = self._model
+        model = self.model
         below = model.hierarchies[level.hierarchy][len(model.path(level)) - 1 :]
         found = [model.dates.get(level.hierarchy, "")]
         for other in below:
@@ -210,7 +199,7 @@ class NaiveCalendars:
         return None
 
     def _read_date(self, sql: str) -> _Date:
-        model = self._model
+        model = self.model
         levels = [level for level in model.levels.values() if level.reads]
         twins = self._find_twins(sql)
         computed = {}
@@ -238,11 +227,11 @@ class NaiveCalendars:
 
     def _is_timed(self, date: str, over_day: str) -> bool:
         """Return whether an expression over a date has several values within a day."""
-        if self._model.family_of(date) == "date":
+        if self.model.family_of(date) == "date":
             return False
         times = "range(TIMESTAMP '2024-01-01', TIMESTAMP '2024-01-09', INTERVAL 421 SECOND)"
         return bool(
-            self._run(
+            self.run(
                 f"SELECT 1 FROM {times} AS times({DAY}) GROUP BY CAST({DAY} AS DATE)"
                 f" HAVING count(DISTINCT ROW({over_day})) > 1"
             )
@@ -258,7 +247,7 @@ class NaiveCalendars:
         if periods is not None:
             source = self._build_times(date, source, periods)
             levels = [*levels, *date.timed]
-        path = [path_level for path_level in self._model.path(level) if path_level in levels]
+        path = [path_level for path_level in self.model.path(level) if path_level in levels]
         if level not in levels or not self.is_stretch(source, path):
             return None
         if level.family in TIMES and self.is_stretch(source, [level]):
@@ -267,18 +256,18 @@ class NaiveCalendars:
         name = f"{PREFIX}{level.name}"
         while name in [calendar.table for calendar in self._built.values() if calendar is not None]:
             name += "+"
-        self._create(name, f"SELECT {_start_of(level, date, path)} AS {START}, * FROM {named(source)} ORDER BY {DAY}")
+        self.create(name, f"SELECT {_start_of(level, date, path)} AS {START}, * FROM {named(source)} ORDER BY {DAY}")
         self._stretches = {key: known for key, known in self._stretches.items() if key[0] != name}
         dated = f"FROM {named(name)} WHERE isfinite({DAY})"
         decided = self._find_decided(level, date, levels, dated)
-        (ends,) = self._run(f"SELECT min({DAY}), max({DAY}) {dated} AND {DAY} IN (SELECT {day} FROM {ROWS})")
+        (ends,) = self.run(f"SELECT min({DAY}), max({DAY}) {dated} AND {DAY} IN (SELECT {day} FROM {ROWS})")
         in_table = (
             " OR ".join(f"{listed_level.column} IS NOT NULL" for listed_level in date.listed if listed_level in levels)
             or "false"
         )
-        first, last, last_listed = map(written, (*ends, *self._run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
+        first, last, last_listed = map(written, (*ends, *self.run(f"SELECT max({DAY}) {dated} AND ({in_table})")[0]))
         other = f"SELECT 1 FROM {named(name)} WHERE {START} <> coalesce({level.column}, {UNDATED}) LIMIT 1"
-        is_start = level.family in TIMES and not self._run(other)
+        is_start = level.family in TIMES and not self.run(other)
         within_days = [
             timed_level for timed_level in date.timed if timed_level.family not in TIMES and level not in date.timed
         ]
@@ -295,7 +284,7 @@ class NaiveCalendars:
             first=first,
             last=last,
             last_listed=last_listed,
-            is_daily=not self._run(f"SELECT 1 {dated} AND {START} <> {DAY} LIMIT 1"),
+            is_daily=not self.run(f"SELECT 1 {dated} AND {START} <> {DAY} LIMIT 1"),
             is_start=is_start,
             date=date.sql,
         )
@@ -310,18 +299,18 @@ class NaiveCalendars:
         """
 
         def is_decided(sql: str) -> bool:
-            return not self._run(f"SELECT 1 {dated} GROUP BY {START} HAVING count(DISTINCT {sql}) > 1 LIMIT 1")
+            return not self.run(f"SELECT 1 {dated} GROUP BY {START} HAVING count(DISTINCT {sql}) > 1 LIMIT 1")
 
         def is_part(candidate: NaiveLevel) -> bool:
             parts = (
                 f"bool_and(CAST({candidate.column} AS VARCHAR) = CAST({part}({DAY}) AS VARCHAR))" for part in PARTS
             )
-            return candidate in date.computed and bool(self._run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
+            return candidate in date.computed and bool(self.run(f"SELECT 1 {dated} HAVING {' OR '.join(parts)}"))
 
         if is_decided(f"CAST({DAY} AS DATE)"):
             return frozenset(other for other in levels if other not in date.timed or is_decided(other.column))
         parts = [other for other in levels if is_part(other) and is_decided(other.column)]
-        path = [other for other in self._model.path(level) if other in levels]
+        path = [other for other in self.model.path(level) if other in levels]
         following = [other for other in levels if level.full_name in self.read_traits(other).follows]
         return frozenset([*path, *following, *parts * (level in parts)])
 
@@ -329,30 +318,30 @@ class NaiveCalendars:
         """Build the table with all days of a date, and return its name and its levels."""
         name = f"{PREFIX}days {len(self._days) + 1}"
         read = {column for level in (*date.computed, *date.listed, *date.above) for column in level.reads}
-        self.fetch_days(read | {column for column in self._model.columns if is_mentioned(date.sql, column)})
+        self.fetch_days(read | {column for column in self.model.columns if is_mentioned(date.sql, column)})
         day = _write_day(date, is_timed=False)
         dated = f"FROM {ROWS} WHERE isfinite({day})"
-        ((first, last, span, count),) = self._run(
+        ((first, last, span, count),) = self.run(
             f"SELECT min(d), max(d), max(d) - min(d), count(DISTINCT d) FROM (SELECT {day} AS d {dated})"
         )
         if cast("int", span or 0) > DAYS_MAX:
             raise NotVerifiedError(f"its dates span more than {DAYS_MAX:,} days")
         ends = f"CAST({written(first)} AS DATE) - {DAYS_BEFORE}, CAST({written(last)} AS DATE) + {DAYS_AFTER}"
         days = f"(SELECT CAST(range AS DATE) AS {DAY} FROM range({ends}, INTERVAL 1 DAY))"
-        moment = DAY if self._model.family_of(date.sql) == "date" else f"CAST({DAY} AS TIMESTAMP)"
+        moment = DAY if self.model.family_of(date.sql) == "date" else f"CAST({DAY} AS TIMESTAMP)"
         members = {
             level: with_replaced(sql, DAY, moment) for level, sql in date.computed.items() if level not in date.timed
         }
         members |= self._read_listed(date, name)
         for level in dict.fromkeys([*date.above, *(() if self.fetch_table else date.listed)]):
             several = f"SELECT 1 {dated} GROUP BY {day} HAVING count(DISTINCT ROW({level.column})) > 1 LIMIT 1"
-            if level in members or self._run(several):
+            if level in members or self.run(several):
                 continue
             if level in date.listed and not self.fetch_table and cast("int", count) <= cast("int", span or -1):
                 raise NotVerifiedError("its calendar table cannot be read, and has days without rows")
             members[level] = _write_observed_member(level, day)
         columns = {level.column: sql for level, sql in members.items()}  # two levels may be the same column
-        self._create(
+        self.create(
             name,
             f"SELECT {', '.join([DAY, *(f'{sql} AS {column}' for column, sql in columns.items())])} FROM {days} AS days"
             f" UNION ALL SELECT DISTINCT {', '.join([day, *columns])} FROM {ROWS} WHERE NOT isfinite({day})",
@@ -361,8 +350,8 @@ class NaiveCalendars:
 
     def _read_listed(self, date: _Date, name: str) -> dict[NaiveLevel, str]:
         """Return the SQL for the members that a calendar table has on a day; nothing if the date is not unique."""
-        columns = self._columns
-        known = self._model.columns
+        columns = self.columns
+        known = self.model.columns
         found: dict[NaiveLevel, str] = {}
         if not isinstance(columns, NaiveColumns) or self.fetch_table is None:
             return found
@@ -383,7 +372,7 @@ class NaiveCalendars:
             numbered = is_expected or f"bool_and(CAST({named(key.name)} AS VARCHAR) = strftime({day}, '%Y%m%d'))"
             real = f"{named(table)} WHERE year({day}) BETWEEN 1901 AND 2200"  # several rows may stand for "unknown"
             unique = f"SELECT 1 FROM {real} HAVING count({day}) = count(DISTINCT {day}) AND {numbered}"
-            if self._run(unique) or any(self.read_traits(level).is_listed for level in levels):
+            if self.run(unique) or any(self.read_traits(level).is_listed for level in levels):
                 found |= {
                     level: f"(SELECT min({level.sql}) FROM {named(table)} WHERE {day} = days.{DAY})" for level in levels
                 }
@@ -400,7 +389,7 @@ class NaiveCalendars:
             level.column: f"CASE WHEN isfinite({DAY}) THEN {date.computed[level]} END AS {level.column}"
             for level in date.timed
         }
-        self._create(
+        self.create(
             name,
             f"SELECT *, {', '.join(timed.values())} FROM (SELECT times.{DAY}, days.* EXCLUDE ({DAY}),"
             f" times.{DAY} IN ({times}) AS {OCCURS}"

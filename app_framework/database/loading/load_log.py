@@ -7,7 +7,6 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from app_framework._internal.text.progress import progress
 from app_framework.database.loading.source_rows import (
@@ -15,9 +14,6 @@ from app_framework.database.loading.source_rows import (
 )
 from app_framework.files.reading.load_progress import LoadProgress
 from app_framework.files.source_file import SourceFile
-
-if TYPE_CHECKING:
-    pass
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 

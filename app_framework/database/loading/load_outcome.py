@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from app_framework.database.errors import ModelProblem
 from app_framework.database.loading.load_stamps import UnreachedSource
 from app_framework.database.loading.start_plan import StartPlan
 from app_framework.database.loading.widening import Widening
-
-if TYPE_CHECKING:
-    pass
 
 
 @dataclass(slots=True)

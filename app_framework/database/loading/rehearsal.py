@@ -9,35 +9,28 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from app_framework.database.database import Database
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.model.schema import Reference, ReferenceSyntaxError, Table
 
 
+@dataclass(eq=False, repr=False)
 class Rehearsal:
     """Opens a database on trial.
-
-    Args:
-        tables: the declared tables.
-        references: the references between them.
-        open_database: opens the database provisionally, with some tables.
 
     Attributes:
         checks: each receives the database, and the tables that it lacks or that lead to one of these by references.
     """
 
-    def __init__(
-        self,
-        tables: Sequence[Table],
-        references: Sequence[str | Reference],
-        open_database: Callable[[Sequence[Table]], Awaitable[Database]],
-    ) -> None:
+    tables: Sequence[Table]  # the declared tables
+    references: Sequence[str | Reference]  # the references between them
+    # Opens the database provisionally, with some tables.
+    open_database: Callable[[Sequence[Table]], Awaitable[Database]]
+
+    def __post_init__(self) -> None:
         self.checks: list[Callable[[Database, Collection[str]], None]] = []
-        self._tables = tables
-        self._references = references
-        self._open_database = open_database
 
     async def run(self) -> None:
         """Check the model, and leave the stored tables as they were.
@@ -45,12 +38,12 @@ class Rehearsal:
         Raises:
             ModelError: it has errors, whatever the columns of the copied tables will be.
         """
-        copies = [table.name for table in self._tables if table.is_copy]
+        copies = [table.name for table in self.tables if table.is_copy]
         with suppress(ResultTooLargeError):  # the start reports it with its hint
-            database = await self._open_database([replace(table, is_pending=table.is_copy) for table in self._tables])
+            database = await self.open_database([replace(table, is_pending=table.is_copy) for table in self.tables])
             try:
                 for check in self.checks:
-                    await asyncio.to_thread(check, database, list_uncertain(copies, self._references))
+                    await asyncio.to_thread(check, database, list_uncertain(copies, self.references))
                 await database.undo_start().wait()
             finally:
                 await asyncio.to_thread(database.close)

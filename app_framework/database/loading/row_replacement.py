@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.errors import ModelProblem
@@ -19,26 +19,18 @@ from app_framework.database.model.schema import Table
 from app_framework.database.versions.history import PREFIX, load_rows
 from app_framework.database.versions.savepoint import has_values, replace_view
 
-if TYPE_CHECKING:
-    pass
 
-
+@dataclass(eq=False, repr=False)
 class RowReplacement:
-    """Replaces the rows of tables.
+    """Replaces the rows of tables."""
 
-    Args:
-        stored: the tables.
-        outcome: receives the effects.
-        comparison: recognises the rows of the last load.
-        keep: the number of versions that can be read.
-    """
+    stored: StoredTables  # the tables
+    outcome: LoadOutcome  # receives the effects
+    comparison: SourceComparison  # recognises the rows of the last load
+    keep: int  # the number of versions that can be read
 
-    def __init__(self, stored: StoredTables, outcome: LoadOutcome, comparison: SourceComparison, keep: int) -> None:
-        self._cursor = stored.cursor
-        self._stored = stored
-        self._outcome = outcome
-        self._comparison = comparison
-        self._keep = keep
+    def __post_init__(self) -> None:
+        self._cursor = self.stored.cursor
 
     def replace_rows(
         self, table: Table, rows: str, *, even_if_equal: bool = False, doubles: Collection[str] = ()
@@ -47,82 +39,82 @@ class RowReplacement:
 
         `doubles` are the columns that must not become amounts, in small letters.
         """
-        if table.name not in self._stored.names:
-            self._outcome.reloaded.add(table.name)
+        if table.name not in self.stored.names:
+            self.outcome.reloaded.add(table.name)
             count = self._load_first(table, rows)
-            self._outcome.plan.add(table.name, "create", f"{format_rows(count)} from its source")
-            self._comparison.record(table, quote(table.name))
+            self.outcome.plan.add(table.name, "create", f"{format_rows(count)} from its source")
+            self.comparison.record(table, quote(table.name))
             return count
         reload = TableReload(self._cursor, table, rows, doubles)
-        is_precious = self._stored.has_precious_rows(table)
-        is_wanted = self._stored.is_load_forced(table) or self._stored.may_lack_expired_rows(table)
-        if not is_wanted and self._comparison.is_last_load(table, reload, is_written=is_precious):
-            self._comparison.record(table, reload.rows)
-            self._outcome.reports.append(
+        is_precious = self.stored.has_precious_rows(table)
+        is_wanted = self.stored.is_load_forced(table) or self.stored.may_lack_expired_rows(table)
+        if not is_wanted and self.comparison.is_last_load(table, reload, is_written=is_precious):
+            self.comparison.record(table, reload.rows)
+            self.outcome.reports.append(
                 f"table {table.name}: its source has the rows of the last load, so nothing is replaced"
             )
             reload.cancel()
             return reload.count
-        self._outcome.reloaded.add(table.name)
+        self.outcome.reloaded.add(table.name)
         is_different = even_if_equal or not reload.changes_nothing()
         if is_different and not even_if_equal:
-            self._outcome.plan.add(table.name, "reload", f"{format_rows(reload.count)} from its source")
+            self.outcome.plan.add(table.name, "reload", f"{format_rows(reload.count)} from its source")
             self._discard_for_reload(table, reload)
-        self._stored.savepoint.save_records(table.name)
-        self._stored.receipts.forget(table.name)
-        version = self._stored.ledger.version()
+        self.stored.savepoint.save_records(table.name)
+        self.stored.receipts.forget(table.name)
+        version = self.stored.ledger.version()
         if is_different:
-            self._outcome.replaced.add(table.name)
-            version = self._stored.ledger.next_version()
+            self.outcome.replaced.add(table.name)
+            version = self.stored.ledger.next_version()
             self._commit_reload(table, reload, version)
-        self._comparison.record(table, reload.rows)
+        self.comparison.record(table, reload.rows)
         reload.close(version)
         return reload.count
 
     def _load_first(self, table: Table, rows: str) -> int:
-        self._outcome.replaced.add(table.name)
+        self.outcome.replaced.add(table.name)
         if (
-            self._stored.is_new
+            self.stored.is_new
         ):  # in memory, hidden columns would take 16 bytes for each row of a table that may never change
             create = f"CREATE OR REPLACE TABLE {quote(table.name)} AS FROM {rows}"
-            count = self._outcome.loaded_rows[table.name] = self._cursor.count(create)
+            count = self.outcome.loaded_rows[table.name] = self._cursor.count(create)
             store_amounts(self._cursor, table, table.name)
             return count
-        self._stored.receipts.forget(table.name)
+        self.stored.receipts.forget(table.name)
         count = load_rows(self._cursor, table.name, rows)
         if store_amounts(self._cursor, table, PREFIX + table.name):
-            replace_view(self._cursor, table.name, [*self._stored.read_columns(table.name)])
-        self._stored.origins.record_load(table.name, 0, count)
+            replace_view(self._cursor, table.name, [*self.stored.read_columns(table.name)])
+        self.stored.origins.record_load(table.name, 0, count)
         return count
 
     def _discard_for_reload(self, table: Table, reload: TableReload) -> None:
         """Report the rows that a reload is about to replace, if only this database has them."""
         name = table.name
-        if name not in self._stored.values.written and not self._stored.may_have_only_copy(table):
+        if name not in self.stored.values.written and not self.stored.may_have_only_copy(table):
             return
         if Content.of(self._cursor, quote(name)).matches(self._cursor, reload.rows):
             return  # the source has got the written rows, in another order
         cause = f"the source of table {name!r} has other rows than the table"
         problem = ModelProblem((*table.path, "source"), "TABLE_DIFFERS", cause)
-        has_load = self._stored.ledger.load(name) is not None
-        self._stored.values.discard_for_reload(
-            name, problem, has_load=has_load, is_used=self._stored.stamps.is_discard_used(name)
+        has_load = self.stored.ledger.load(name) is not None
+        self.stored.values.discard_for_reload(
+            name, problem, has_load=has_load, is_used=self.stored.stamps.is_discard_used(name)
         )
 
     def _commit_reload(self, table: Table, reload: TableReload, version: int) -> None:
         """Write the new rows as a version, and give up the older versions that cannot be read beside it."""
-        branches = self._stored.ledger.branches().values()
-        newest = self._stored.ledger.version()
+        branches = self.stored.ledger.branches().values()
+        newest = self.stored.ledger.version()
         misfits = reload.list_misfits()
         self._discard_columns(table, reload, misfits)
-        retained = (*self._stored.ledger.retained(), version)[-self._keep :]
+        retained = (*self.stored.ledger.retained(), version)[-self.keep :]
         oldest = retained[0]
         if misfits:
             first_misfit = next(iter(misfits.values()))
-            self._outcome.drop_versions(newest, f"in table {table.name}, {first_misfit}")
+            self.outcome.drop_versions(newest, f"in table {table.name}, {first_misfit}")
             oldest = version
         elif oldest < newest and reload.has_long_history(oldest):
-            self._outcome.drop_versions(newest - 1, f"they need too many rows of table {table.name}")
+            self.outcome.drop_versions(newest - 1, f"they need too many rows of table {table.name}")
             oldest = newest
         if misfits and not branches:
             reload.replace()
@@ -135,19 +127,19 @@ class RowReplacement:
             is_lost = partial(has_values, self._cursor, column=name)
             is_key = not reload.can_match_rows()
             cause = f"the source of table {table.name!r} no longer has a column {name!r}"
-            self._stored.values.discard(
-                self._stored.values.describe_column(table.name, name, is_lost, is_key=is_key),
+            self.stored.values.discard(
+                self.stored.values.describe_column(table.name, name, is_lost, is_key=is_key),
                 ModelProblem(table.path, "TABLE_DIFFERS", cause, of_key=True),
                 f"To keep them, let the source have this column again, or give its new name `renamed-from: {name}`.",
             )
         for name, change in misfits.items():
             is_key = name in table.key or not table.key
-            counted = self._stored.values.count_misfits(
+            counted = self.stored.values.count_misfits(
                 table.name, name, reload.write_loss(name), with_master=False, is_key=is_key
             )
             cause = f"in table {table.name!r}, {change}" + (f", which cannot hold {counted}" if counted else "")
-            self._stored.values.discard(
-                self._stored.values.describe_column(table.name, name, partial(reload.has_misfits, name), is_key=is_key),
+            self.stored.values.discard(
+                self.stored.values.describe_column(table.name, name, partial(reload.has_misfits, name), is_key=is_key),
                 ModelProblem(table.path, "TABLE_DIFFERS", cause, of_key=True),
                 "To keep them, declare the old type in `columns`.",
             )

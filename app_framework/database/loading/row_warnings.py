@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from app_framework.database.versions.load_record import LoadRecord
 from app_framework.database.versions.receipt import ROW_WARNINGS, Receipt, Receipts
 from app_framework.files.load_warning import LoadWarning
-
-if TYPE_CHECKING:
-    pass
 
 
 class RowWarnings:

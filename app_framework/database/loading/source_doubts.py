@@ -12,7 +12,6 @@ import json
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework._internal.tabular.sessions import Session
@@ -27,9 +26,6 @@ from app_framework.files.load_warning import LoadWarning
 from app_framework.files.reading.labelled_sums import doubt_labelled_sum
 from app_framework.files.renamed_columns import list_renames
 from app_framework.files.source_file import SourceFile
-
-if TYPE_CHECKING:
-    pass
 
 _logger = logging.getLogger("app_framework.database.table_loader")
 

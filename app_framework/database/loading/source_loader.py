@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.datatype import DataType
@@ -39,36 +40,21 @@ if TYPE_CHECKING:
 MISFITS_SHOWN = 5
 
 
+@dataclass(eq=False, repr=False)
 class SourceLoader:
-    """Loads sources. The caller ends with `close`.
+    """Loads sources. The caller ends with `close`."""
 
-    Args:
-        engine: the engine, which also reads the files.
-        open_reader: returns the reader of other formats than Parquet.
-        stored: the tables.
-        outcome: receives the problems and the reports.
-        replacement: stores the rows.
-        doubts: refuses doubtful rows, and stores the doubts about columns.
-    """
+    engine: Engine  # the engine, which also reads the files
+    open_reader: Callable[[], FileReader]  # returns the reader of other formats than Parquet
+    stored: StoredTables  # the tables
+    outcome: LoadOutcome  # receives the problems and the reports
+    replacement: RowReplacement  # stores the rows
+    doubts: SourceDoubts  # refuses doubtful rows, and stores the doubts about columns
 
-    def __init__(
-        self,
-        engine: Engine,
-        open_reader: Callable[[], FileReader],
-        stored: StoredTables,
-        outcome: LoadOutcome,
-        replacement: RowReplacement,
-        doubts: SourceDoubts,
-    ) -> None:
-        self._engine = engine
-        self._open_reader = open_reader
-        self._cursor = stored.cursor
-        self._stored = stored
-        self._outcome = outcome
-        self._replacement = replacement
-        self._doubts = doubts
-        self._selection = SourceSelection(stored, outcome)
-        self._warnings = RowWarnings(stored.receipts, is_new=stored.is_new)
+    def __post_init__(self) -> None:
+        self._cursor = self.stored.cursor
+        self._selection = SourceSelection(self.stored, self.outcome)
+        self._warnings = RowWarnings(self.stored.receipts, is_new=self.stored.is_new)
         self._progress = LoadLog()
 
     def close(self) -> None:
@@ -89,7 +75,7 @@ class SourceLoader:
             files = tuple(check_parquet_files(source, files, of_lakes.append))
         with (
             self._progress.track(table.name, describe_files(files)) as bar,
-            fetch_files(files, self._engine) as local,
+            fetch_files(files, self.engine) as local,
         ):
             if source.format == "parquet":
                 query = parquet_query(
@@ -104,8 +90,8 @@ class SourceLoader:
             if not is_loaded:
                 return
             if table.placement is not None:
-                self._stored.parts.record(table, hash_files(local, source.settings.over(table.settings)))
-            self._stored.ledger.set_load(table.name, record, is_first=self._stored.is_new)
+                self.stored.parts.record(table, hash_files(local, source.settings.over(table.settings)))
+            self.stored.ledger.set_load(table.name, record, is_first=self.stored.is_new)
 
     def load_lake(self, table: Table, source: Source, types: Mapping[str, DataType], snapshot: LakeSnapshot) -> None:
         """Replace the rows of a table by those of a lake table's snapshot, and record the load."""
@@ -115,11 +101,9 @@ class SourceLoader:
         self._cursor.execute("SET preserve_insertion_order = false")
         with self._progress.track(table.name, shown) as bar, streaming(self._cursor, source, snapshot) as rows:
             if self._fill_typed(table, source, convert_columns(self._cursor, rows, types), bar):
-                self._stored.ledger.set_load(
-                    table.name, make_lake_record(source, snapshot), is_first=self._stored.is_new
-                )
-                self._stored.receipts.record(snapshot.make_receipt(table.name), [table.name], 0)
-                self._stored.parts.record(table, " ".join(snapshot.position))
+                self.stored.ledger.set_load(table.name, make_lake_record(source, snapshot), is_first=self.stored.is_new)
+                self.stored.receipts.record(snapshot.make_receipt(table.name), [table.name], 0)
+                self.stored.parts.record(table, " ".join(snapshot.position))
         self._cursor.execute("RESET preserve_insertion_order")
 
     def repeat_warnings(self, table: Table, record: LoadRecord) -> None:
@@ -137,7 +121,7 @@ class SourceLoader:
         bar: LoadProgress,
     ) -> bool:
         """Load files of other formats than Parquet, and return whether there were no problems."""
-        with parse_files(self._open_reader(), table, types, files, bar) as rows:
+        with parse_files(self.open_reader(), table, types, files, bar) as rows:
             if misfits := rows.misfits(MISFITS_SHOWN):
                 reason = "\n    ".join(str(misfit).rstrip(".") for misfit in misfits)
                 if any(misfit.column not in table.columns for misfit in misfits):
@@ -148,17 +132,17 @@ class SourceLoader:
             select = self._selection.select_rows(table, source, rows.query, rows.cursor)
             if select is None:
                 return False
-            warnings = [*self._doubts.check(table, rows.doubts, rows.cursor, rows.query), *rows.row_warnings]
-            self._doubts.check_copies(table, rows.find_copies, rows.cursor, rows.query)
-            self._doubts.check_totals(table, files, self._cursor, select)
+            warnings = [*self.doubts.check(table, rows.doubts, rows.cursor, rows.query), *rows.row_warnings]
+            self.doubts.check_copies(table, rows.find_copies, rows.cursor, rows.query)
+            self.doubts.check_totals(table, files, self._cursor, select)
             with bar.loading(self._cursor):
                 doubles = [name.casefold() for name, kind in types.items() if not kind.amount]
-                count = self._replacement.replace_rows(table, f"({select})", doubles=doubles)
-        self._doubts.record(table, rows.doubts, rows.text_warnings)
+                count = self.replacement.replace_rows(table, f"({select})", doubles=doubles)
+        self.doubts.record(table, rows.doubts, rows.text_warnings)
         self._warnings.record(table.name, record, warnings)
-        is_reloaded = table.name in self._outcome.reloaded
+        is_reloaded = table.name in self.outcome.reloaded
         if is_reloaded:
-            self._outcome.reports.append(f"table {table.name}: {rows.report(count)}")
+            self.outcome.reports.append(f"table {table.name}: {rows.report(count)}")
         _report(table, [*warnings, *rows.text_warnings] if is_reloaded else warnings)
         return True
 
@@ -171,12 +155,12 @@ class SourceLoader:
         select = self._selection.select_rows(table, source, query.sql, self._cursor)
         if select is None:
             return False
-        self._doubts.check(table, query.doubts, self._cursor, query.sql)
-        self._doubts.check_copies(table, query.find_copies, self._cursor, query.sql)
-        self._doubts.check_totals(table, files, self._cursor, select)
+        self.doubts.check(table, query.doubts, self._cursor, query.sql)
+        self.doubts.check_copies(table, query.find_copies, self._cursor, query.sql)
+        self.doubts.check_totals(table, files, self._cursor, select)
         with bar.loading(self._cursor, is_all=True):
-            self._replacement.replace_rows(table, f"({select})")
-        self._doubts.record(table, query.doubts, query.warnings)
+            self.replacement.replace_rows(table, f"({select})")
+        self.doubts.record(table, query.doubts, query.warnings)
         return True
 
 

@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.sessions import Session
 from app_framework.database.errors import ExpressionError
@@ -27,9 +26,6 @@ from app_framework.files.formats import LAKES
 from app_framework.files.renamed_columns import (
     list_renames,
 )
-
-if TYPE_CHECKING:
-    pass
 
 
 class SourceSelection:

@@ -88,35 +88,24 @@ def _open_change(database: Database, write: TableWrite) -> Iterator[Insert | Del
         raise
 
 
+@dataclass(eq=False, repr=False)
 class Appender:
     """Appends the requests that reach this node.
-
-    Args:
-        follower: keeps the rows of this node equal to the log.
-        resolver: turns requests into steps.
-        compactor: shortens the log.
-        catch_up: lets this node apply the newest entries.
-        update_copies: lets all running nodes apply them, and returns the versions of those that have some requests.
 
     Attributes:
         requests: those without a reply, by their tags.
     """
 
-    def __init__(
-        self,
-        follower: LogFollower,
-        resolver: Resolver,
-        compactor: LogCompactor,
-        catch_up: Callable[[], Awaitable[None]],
-        update_copies: Callable[[Sequence[LogRequest]], Awaitable[Mapping[str, int]]],
-    ) -> None:
-        self._follower = follower
-        self._copy = follower.copy
-        self._log = follower.log
-        self._resolver = resolver
-        self._compactor = compactor
-        self._catch_up = catch_up
-        self._update_copies = update_copies
+    follower: LogFollower  # keeps the rows of this node equal to the log
+    resolver: Resolver  # turns requests into steps
+    compactor: LogCompactor  # shortens the log
+    catch_up: Callable[[], Awaitable[None]]  # lets this node apply the newest entries
+    # Lets all running nodes apply them, and returns the versions of those that have some requests.
+    update_copies: Callable[[Sequence[LogRequest]], Awaitable[Mapping[str, int]]]
+
+    def __post_init__(self) -> None:
+        self._copy = self.follower.copy
+        self._log = self.follower.log
         self.requests = Waits()
         self._replies = BackgroundTasks("the appender")
         self._waiting: deque[_Waiting] = deque()
@@ -160,7 +149,7 @@ class Appender:
             await self._replies.stop()
 
     def _check_able(self, request: LogRequest) -> None:
-        follower = self._follower
+        follower = self.follower
         if not follower.is_near_head or follower.stall:
             raise ServiceUnavailableError(follower.stall or "it has no current copy of the log")
         for table in request.tables:
@@ -219,7 +208,7 @@ class Appender:
                 payload = await self._copy.readings.run(pack, database.limits.commit_timeout_s)
             except ResultTooLargeError as error:
                 raise MemoryLimitError(None, "commit") from error
-        head = self._follower.head
+        head = self.follower.head
         if head is None or request.action != "commit" or len(payload.data) <= row_log.PIECE_BYTES:
             return PackedRows(write.table, payload)
         return PackedRows(write.table, payload, await self._log.store_blob(head.number, payload.data))
@@ -244,7 +233,7 @@ class Appender:
         request = waiting.request
         if not request.is_plain or not isinstance(change := waiting.changes[0], CheckedRows):
             return False
-        return not self._resolver.needs_check(change.table, request.branch)
+        return not self.resolver.needs_check(change.table, request.branch)
 
     async def _append_and_resolve(self, group: Sequence[_Waiting]) -> None:
         try:
@@ -261,12 +250,12 @@ class Appender:
                 reply = self._replies.start(self._reply(alike, outcomes), "a reply")
                 reply.add_done_callback(partial(_fail_unanswered, alike))
         with suppress(ServiceUnavailableError):
-            await self._catch_up()  # the replies share this reading, and the next request needs it
+            await self.catch_up()  # the replies share this reading, and the next request needs it
 
     async def _reply(self, group: Sequence[_Waiting], outcomes: Mapping[str, Outcome]) -> None:
         versions: Mapping[str, int] = {}
         with suppress(ServiceUnavailableError):
-            versions = await self._update_copies([waiting.request for waiting in group])
+            versions = await self.update_copies([waiting.request for waiting in group])
         if not versions:
             return  # `_fail_unanswered` responds, as it does when the node stops
         for waiting in (waiting for waiting in group if not waiting.result.done()):
@@ -299,16 +288,16 @@ class Appender:
         is_at_head = head and position and position.id == head.id and tables <= position.tables.keys()
         if is_at_head:
             return True
-        await self._catch_up()
+        await self.catch_up()
         for waiting in group:
             self._check_able(waiting.request)
         for table in absent:
-            await self._follower.begin_table(table)
-        if head is not None or absent or self._follower.head is not None:
+            await self.follower.begin_table(table)
+        if head is not None or absent or self.follower.head is not None:
             return False
-        if self._follower.obstacles:
+        if self.follower.obstacles:
             raise ServiceUnavailableError("it cannot begin a log now. Its health has the cause")
-        self._follower.check_beginning()
+        self.follower.check_beginning()
         return True
 
     async def _append_at(self, head: Head, group: Sequence[_Waiting]) -> Mapping[str, Outcome] | None:
@@ -321,7 +310,7 @@ class Appender:
         state = self._copy.state
 
         def resolve(replay: Replay) -> Resolution | None:
-            return self._resolver.resolve(replay, head, request, changes) if self._copy.state is state else None
+            return self.resolver.resolve(replay, head, request, changes) if self._copy.state is state else None
 
         position = state.position
         if (head.text and not (position and position.id == head.id)) or not (
@@ -341,7 +330,7 @@ class Appender:
             )
         ) is None:
             return None
-        self._compactor.note_append(new)
+        self.compactor.note_append(new)
         return outcomes
 
 

@@ -11,6 +11,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 
 from app_framework._internal.files.damage import check_pages, find_damage, quarantine
@@ -32,34 +33,20 @@ RENAMED = ".renamed"
 """The ending of a file whose new log id the record does not have yet."""
 
 
+@dataclass(eq=False, repr=False)
 class ReplicaFiles:
-    """Opens, makes and deletes the files of replicas.
+    """Opens, makes and deletes the files of replicas."""
 
-    Args:
-        node: the name of this node.
-        folder: the folder of the databases.
-        messenger: communicates with other nodes; None on a node that is alone.
-        new_log: returns a new log id for a file of this node.
-        change: changes the record of a database, see `DocumentDatabases.change`.
-        is_durable: see `DatabaseFile`.
-    """
+    node: str  # the name of this node
+    folder: Path  # the folder of the databases
+    messenger: Messenger | None  # communicates with other nodes; None on a node that is alone
+    new_log: Callable[[], str]  # returns a new log id for a file of this node
+    # Changes the record of a database, see `DocumentDatabases.change`.
+    change: Callable[[str, Callable[[DatabaseRecord], DatabaseRecord]], Awaitable[DatabaseRecord]]
+    _: KW_ONLY
+    is_durable: bool  # see `DatabaseFile`
 
-    def __init__(
-        self,
-        node: str,
-        folder: Path,
-        messenger: Messenger | None,
-        new_log: Callable[[], str],
-        change: Callable[[str, Callable[[DatabaseRecord], DatabaseRecord]], Awaitable[DatabaseRecord]],
-        *,
-        is_durable: bool,
-    ) -> None:
-        self._node = node
-        self._folder = folder
-        self._messenger = messenger
-        self._new_log = new_log
-        self._change = change
-        self._is_durable = is_durable
+    def __post_init__(self) -> None:
         self._damage: dict[Path, str] = {}  # the findings, so that no damaged file is served or checked again
 
     async def open(self, record: DatabaseRecord, member: DatabaseReplica) -> DatabaseFile:
@@ -68,7 +55,7 @@ class ReplicaFiles:
         Raises:
             DatabaseUnavailableError: the file is lost, or no node can send a copy now.
         """
-        path = self._folder / record.folder / f"{member.log}.db"
+        path = self.folder / record.folder / f"{member.log}.db"
         await asyncio.to_thread(_take_renamed, path)
         if path.exists():
             try:
@@ -79,7 +66,7 @@ class ReplicaFiles:
         if member.exists:
             raise await self._report_lost(record, path, "is missing")
         if not record.is_founded and member == record.members[0]:
-            return await asyncio.to_thread(DatabaseFile.create, path, log=member.log, is_durable=self._is_durable)
+            return await asyncio.to_thread(DatabaseFile.create, path, log=member.log, is_durable=self.is_durable)
         return await self._copy(record, member, path)
 
     async def open_former(self, path: Path) -> DatabaseFile | None:
@@ -98,7 +85,7 @@ class ReplicaFiles:
         if not file.is_restored:
             return file
         # The other replicas would ignore changes whose numbers they know.
-        renamed = await asyncio.to_thread(_copy_under_new_log, file, self._new_log(), is_durable=self._is_durable)
+        renamed = await asyncio.to_thread(_copy_under_new_log, file, self.new_log(), is_durable=self.is_durable)
         return await self._replace(path, renamed)
 
     def note_damage(self, file: DatabaseFile) -> None:
@@ -107,7 +94,7 @@ class ReplicaFiles:
 
     async def quarantine_damaged(self, path: Path) -> None:
         """Quarantine a closed file, and delete its sentinel file and its indexes."""
-        moved_to = await asyncio.to_thread(quarantine, path, self._folder)
+        moved_to = await asyncio.to_thread(quarantine, path, self.folder)
         await asyncio.to_thread(delete_replica, path, Evidence("copied", path.stem))
         self._damage.pop(path, None)
         _logger.warning("the damaged file %s is kept as %s", path.name, moved_to)
@@ -120,10 +107,10 @@ class ReplicaFiles:
             former: the log id of the present file.
             why: the reason, for people.
         """
-        log = self._new_log()
+        log = self.new_log()
         reason = f"{why}; it copies the documents again"
-        record = await self._change(name, lambda newest: newest.copy_again(self._node, former, log, reason))
-        return record.logs.get(self._node) == log
+        record = await self.change(name, lambda newest: newest.copy_again(self.node, former, log, reason))
+        return record.logs.get(self.node) == log
 
     async def _open_sound(self, path: Path) -> DatabaseFile:
         soundness = Soundness(path, check_content)
@@ -136,7 +123,7 @@ class ReplicaFiles:
             raise
 
     async def _open(self, path: Path) -> DatabaseFile:
-        return await asyncio.to_thread(DatabaseFile, path, is_durable=self._is_durable)
+        return await asyncio.to_thread(DatabaseFile, path, is_durable=self.is_durable)
 
     async def _replace(self, former: Path, path: Path) -> DatabaseFile:
         """Open a renamed copy, and delete the file from which it was made."""
@@ -149,20 +136,20 @@ class ReplicaFiles:
 
         Its next changes would have numbers that other replicas know already, and they would ignore them.
         """
-        log = self._new_log()
-        record = await self._change(record.name, lambda newest: newest)  # that of an earlier folder is an earlier one
+        log = self.new_log()
+        record = await self.change(record.name, lambda newest: newest)  # that of an earlier folder is an earlier one
         is_alone = not any(other.exists for other in record.members if other != member)
-        path = await asyncio.to_thread(_copy_under_new_log, former, log, is_durable=self._is_durable, is_alone=is_alone)
+        path = await asyncio.to_thread(_copy_under_new_log, former, log, is_durable=self.is_durable, is_alone=is_alone)
         reason = "an older copy of its file was restored; it catches up"
-        record = await self._change(record.name, lambda newest: newest.rename_file(self._node, member.log, log, reason))
-        if record.logs.get(self._node) != log:
+        record = await self.change(record.name, lambda newest: newest.rename_file(self.node, member.log, log, reason))
+        if record.logs.get(self.node) != log:
             raise DatabaseUnavailableError(record.name, "its record has changed meanwhile")
         _logger.warning("the file %s was an older copy; database %r goes on as %s", former.path, record.name, path.name)
         return await self._replace(former.path, path)
 
     async def _report_lost(self, record: DatabaseRecord, path: Path, damage: str) -> DatabaseUnavailableError:
         """Begin a new copy instead of a lost file, if another node has the documents."""
-        if not any(member.exists and member.node != self._node for member in record.members):
+        if not any(member.exists and member.node != self.node for member in record.members):
             return LostDatabaseError(
                 record.name,
                 f"its only file {path} {damage}. Save what is left of it, and delete the database with "
@@ -180,16 +167,16 @@ class ReplicaFiles:
 
     async def _copy(self, record: DatabaseRecord, member: DatabaseReplica, path: Path) -> DatabaseFile:
         """Copy the file of another replica."""
-        others = [other.node for other in record.members if other.node != self._node and other.exists]
-        if self._messenger is None or not others:
+        others = [other.node for other in record.members if other.node != self.node and other.exists]
+        if self.messenger is None or not others:
             raise DatabaseUnavailableError(record.name, "the node that has the first copy has not made it yet")
         path.parent.mkdir(parents=True, exist_ok=True)
         arriving = path.with_suffix(".copy")
-        request = json.dumps({"id": record.id, "node": self._node, "log": member.log}).encode()
+        request = json.dumps({"id": record.id, "node": self.node, "log": member.log}).encode()
         failure: object = None
         for other in others:
             try:
-                stream = self._messenger.stream(
+                stream = self.messenger.stream(
                     subject_of(other, "copy"), request, timeout_s=COPY_TIMEOUT_S, idle_s=COPY_IDLE_S
                 )
                 with arriving.open("wb") as file:
@@ -204,7 +191,7 @@ class ReplicaFiles:
                     _logger.warning("database %r is not copied from %s, whose file %s", record.name, other, damage)
                     continue
                 copy = await asyncio.to_thread(
-                    DatabaseFile.adopt, arriving, path, log=member.log, is_durable=self._is_durable
+                    DatabaseFile.adopt, arriving, path, log=member.log, is_durable=self.is_durable
                 )
                 _logger.info("database %r was copied from %s", record.name, other)
                 return copy

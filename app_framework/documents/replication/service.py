@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
 from app_framework.documents.database import DocumentDatabase
@@ -20,36 +21,24 @@ SENDING = ".sending"
 """The ending of a copy for another node. Such a file is outdated when the node starts."""
 
 
+@dataclass(eq=False, repr=False)
 class ReplicaService:
-    """Sends the changes, copies and reports that other nodes request.
+    """Sends the changes, copies and reports that other nodes request."""
 
-    Args:
-        node: the name of this node.
-        replicas: the replicas of this node by database, also those that are being removed.
-        messenger: communicates with the other nodes.
-        folder: the folder for files that are on their way.
-        until_open: waits for the first files of new databases, which records name before they are open.
-    """
+    node: str  # the name of this node
+    replicas: Mapping[str, DocumentDatabase]  # the replicas of this node by database, also those that are being removed
+    messenger: Messenger  # communicates with the other nodes
+    folder: Path  # the folder for files that are on their way
+    # Waits for the first files of new databases, which records name before they are open.
+    until_open: Callable[[], Awaitable[None]]
 
-    def __init__(
-        self,
-        node: str,
-        replicas: Mapping[str, DocumentDatabase],
-        messenger: Messenger,
-        folder: Path,
-        until_open: Callable[[], Awaitable[None]],
-    ) -> None:
-        self._node = node
-        self._replicas = replicas
-        self._messenger = messenger
-        self._folder = folder
-        self._until_open = until_open
+    def __post_init__(self) -> None:
         self._services: list[Service] = []
 
     async def open(self) -> None:
         """Serve requests from now on."""
-        serve = self._messenger.serve
-        node = self._node
+        serve = self.messenger.serve
+        node = self.node
         self._services = [
             await serve(subject_of(node, "news"), self._handle_news),
             await serve(subject_of(node, "pull"), self._handle_pull, direct=True),
@@ -67,7 +56,7 @@ class ReplicaService:
         self._services.clear()
 
     async def _handle_report(self, call: Call) -> bytes:
-        return report_bytes({database.record.id: database.report() for database in self._replicas.values()})
+        return report_bytes({database.record.id: database.report() for database in self.replicas.values()})
 
     async def _handle_news(self, call: Call) -> bytes:
         """Return the changes that another replica lacks, or nothing if they are many and need a stream."""
@@ -88,14 +77,14 @@ class ReplicaService:
 
     async def _handle_copy(self, call: Call) -> AsyncIterator[bytes]:
         """Send the whole file to a new replica."""
-        await self._until_open()
+        await self.until_open()
         request = json.loads(call.data)
         database = self._database(request["id"])
         if database.record.logs.get(request["node"]) != request["log"]:
             # Tombstones must stay here from now on, until the new replica has them.
             raise DatabaseUnavailableError(database.name, f"this node does not know yet that {request['node']} has it")
         await database.confirm_with_others()
-        copy = self._folder / f"{request['log']}{SENDING}"
+        copy = self.folder / f"{request['log']}{SENDING}"
         try:
             await asyncio.to_thread(database.file.copy_to, copy)
             with copy.open("rb") as file:
@@ -113,12 +102,12 @@ class ReplicaService:
         """Take over the changes of a replica that was removed, and return everything that this one knows."""
         request = json.loads(call.data)
         database = self._database(request["id"])
-        while await pull_page(database, LinkState(request["node"]), self._messenger, self._folder):
+        while await pull_page(database, LinkState(request["node"]), self.messenger, self.folder):
             pass
         return str(database.pull().seen).encode()
 
     def _database(self, id_: str) -> DocumentDatabase:
-        for database in self._replicas.values():
+        for database in self.replicas.values():
             if database.record.id == id_:
                 return database
         raise DatabaseUnavailableError(id_, "this node does not have it")

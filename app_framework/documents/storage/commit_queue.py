@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, TypeVar
 
 from app_framework.documents.model.change_vector import ChangeVector
@@ -21,33 +22,21 @@ _Job = tuple[asyncio.Future[Any], Callable[[], Any] | Change]
 """The future of the caller, with work inside a transaction or with the change of a document."""
 
 
+@dataclass(eq=False, repr=False)
 class CommitQueue:
     """Runs jobs that write into a file, many in one transaction. It belongs to one event loop.
 
     A job that fails takes back its own changes only. A result is returned when it is on the disk.
-
-    Args:
-        file: the file.
-        threads: the threads that write. Each file uses one at a time.
-        now_ms: returns the time of changes, in milliseconds since 1970.
-        waiting_max: the number of waiting jobs after which further ones are refused.
-        committed: called after each transaction.
     """
 
-    def __init__(
-        self,
-        file: DatabaseFile,
-        threads: Executor | None = None,
-        *,
-        now_ms: Callable[[], int] = lambda: 0,
-        waiting_max: int = 10_000,
-        committed: Callable[[], object] = lambda: None,
-    ) -> None:
-        self._file = file
-        self._threads = threads
-        self._now_ms = now_ms
-        self._waiting_max = waiting_max
-        self._committed = committed
+    file: DatabaseFile
+    threads: Executor | None = None  # the threads that write. Each file uses one at a time.
+    _: KW_ONLY
+    now_ms: Callable[[], int] = lambda: 0  # returns the time of changes, in milliseconds since 1970
+    waiting_max: int = 10_000  # the number of waiting jobs after which further ones are refused
+    committed: Callable[[], object] = lambda: None  # called after each transaction
+
+    def __post_init__(self) -> None:
         self._waiting: list[_Job] = []
         self._running: asyncio.Future[list[Any]] | None = None
         self.failure: DatabaseWriteError | None = None
@@ -76,8 +65,8 @@ class CommitQueue:
         return waiter
 
     def _add(self, job: _Job) -> None:
-        if len(self._waiting) >= self._waiting_max:
-            raise TooManyWritesError(self._waiting_max)
+        if len(self._waiting) >= self.waiting_max:
+            raise TooManyWritesError(self.waiting_max)
         self._waiting.append(job)
         if self._running is None:
             self._begin()
@@ -94,7 +83,7 @@ class CommitQueue:
             return
         jobs = self._waiting[:JOBS_MAX]
         self._waiting = self._waiting[JOBS_MAX:]
-        running = asyncio.get_running_loop().run_in_executor(self._threads, self._write, jobs)
+        running = asyncio.get_running_loop().run_in_executor(self.threads, self._write, jobs)
         running.add_done_callback(lambda _: self._ended(jobs, running.result()))
         self._running = running
 
@@ -102,7 +91,7 @@ class CommitQueue:
         """Run jobs in one transaction, and return the result or the exception of each. This is called in a thread."""
         outcomes: list[Any] = []
         try:
-            with self._file.transaction():
+            with self.file.transaction():
                 changes: list[Change] = []
                 for _, job in jobs:
                     if isinstance(job, Change):
@@ -123,7 +112,7 @@ class CommitQueue:
 
     def _write_each(self, changes: list[Change]) -> list[Any]:
         """Write documents together or, if one of them cannot be stored, each by itself."""
-        found = self._run_one(lambda: self._file.write_each(changes, now_ms=self._now_ms()))
+        found = self._run_one(lambda: self.file.write_each(changes, now_ms=self.now_ms()))
         if not isinstance(found, Exception):
             return found  # type: ignore[no-any-return]
         return (
@@ -133,7 +122,7 @@ class CommitQueue:
     def _run_one(self, work: Callable[[], Any]) -> Any:
         """Return the result of a function, or the exception that has taken back its changes."""
         try:
-            with self._file.savepoint():
+            with self.file.savepoint():
                 return work()
         except DatabaseWriteError:
             raise  # the disk refuses, so nothing of this transaction will be there
@@ -150,4 +139,4 @@ class CommitQueue:
                 waiter.set_result(outcome)
         # Writers that write again at once take part in the next transaction, because they run before it begins.
         asyncio.get_running_loop().call_soon(self._begin)
-        self._committed()
+        self.committed()

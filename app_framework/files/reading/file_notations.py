@@ -104,19 +104,13 @@ _Survey = Mapping[int, _FileValues]
 """The values of a column, by the numbers of the files that have any."""
 
 
+@dataclass(eq=False, repr=False)
 class FileNotations:
-    """Examines the files of a table one by one.
+    """Examines the files of a table one by one."""
 
-    Args:
-        cursor: runs queries.
-        rows: the SQL of a query for the rows as texts, with the column `FILE_NUMBER`.
-        files: the files, in the order of their numbers.
-    """
-
-    def __init__(self, cursor: Session, rows: str, files: Sequence[FileStyle]) -> None:
-        self.rows = rows
-        self.files = files
-        self._cursor = cursor
+    cursor: Session  # runs queries
+    rows: str  # the SQL of a query for the rows as texts, with the column `FILE_NUMBER`
+    files: Sequence[FileStyle]  # the files, in the order of their numbers
 
     def locate(self, examples: Mapping[str, Collection[str]]) -> dict[str, str]:
         """Return for each column the names of the files that have one of some texts in it."""
@@ -126,7 +120,7 @@ class FileNotations:
         for column, texts in examples.items():
             plain = rf"regexp_replace({quote(column)}, '^[\s\pZ]+|[\s\pZ]+$', '', 'g')"
             searches.append(f"bool_or(list_contains([{', '.join(map(literal, texts))}], {plain}))")
-        rows = self._cursor.rows(f"SELECT {_FILE}, {', '.join(searches)} FROM ({self.rows}) GROUP BY 1 ORDER BY 1")
+        rows = self.cursor.rows(f"SELECT {_FILE}, {', '.join(searches)} FROM ({self.rows}) GROUP BY 1 ORDER BY 1")
         return {
             column: self._name_files(int(str(row[0])) for row in rows if row[place])
             for place, column in enumerate(examples, 1)
@@ -139,9 +133,9 @@ class FileNotations:
             FileRefusedError: in a declared column, a file fits several notations, of which the other files have none.
         """
         texts = ", ".join(f"{column.text} AS {quote(column.name)}" for column in columns)
-        self._cursor.execute(f"CREATE OR REPLACE TEMP TABLE {_TEXTS} AS SELECT {_FILE}, {texts} FROM ({self.rows})")
+        self.cursor.execute(f"CREATE OR REPLACE TEMP TABLE {_TEXTS} AS SELECT {_FILE}, {texts} FROM ({self.rows})")
         surveys = [(column, self._survey(column)) for column in columns]
-        self._cursor.execute(f"DROP TABLE {_TEXTS}")
+        self.cursor.execute(f"DROP TABLE {_TEXTS}")
         surveys = [(column, survey) for column, survey in surveys if not self._may_be_lists(column, survey)]
         decimals = _find_decimals(survey for _, survey in surveys)
         chosen = {column.name: self._choose_column(column, survey, decimals) for column, survey in surveys}
@@ -151,7 +145,7 @@ class FileNotations:
         """Compare every text of a column with the notations that some of them suggest."""
         texts = f"(SELECT DISTINCT {_FILE}, {quote(column.name)} FROM {_TEXTS}) AS texts(file, text) WHERE text <> ''"
         shapes = f"GROUP BY translate(text, '012345678', '999999999') ORDER BY count(*) DESC, 1 LIMIT {SHAPES_MAX}"
-        examples = [str(text) for (text,) in self._cursor.rows(f"SELECT max(text) FROM {texts} {shapes}")]
+        examples = [str(text) for (text,) in self.cursor.rows(f"SELECT max(text) FROM {texts} {shapes}")]
         choices = {file.choice.kinds.get(column.name): file.choice for file in self.files}
         allowed = {kinds: _propose(column, choice, examples) for kinds, choice in choices.items()}
         notations = [*dict.fromkeys(notation for own in allowed.values() for notation in own)]
@@ -162,7 +156,7 @@ class FileNotations:
         for notation in notations:
             misfit = f"CASE WHEN NOT ({notation.fits('text')}) THEN text END"
             aggregates += [f"count({misfit})", f"min({misfit})"]
-        rows = self._cursor.rows(f"SELECT file, {', '.join(aggregates)} FROM {texts} GROUP BY 1 ORDER BY 1")
+        rows = self.cursor.rows(f"SELECT file, {', '.join(aggregates)} FROM {texts} GROUP BY 1 ORDER BY 1")
         survey = {}
         for file, example, signs, *results in rows:
             number = int(str(file))

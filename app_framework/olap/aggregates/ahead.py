@@ -9,6 +9,7 @@ queries have used, and 32 others.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.recent import RecentValues
@@ -27,28 +28,18 @@ if TYPE_CHECKING:
 UNFIT_MAX = 1_000
 
 
+@dataclass(eq=False, repr=False)
 class AheadBuilder:
-    """Builds aggregates for the queries of one cube that had to read rows.
+    """Builds aggregates for the queries of one cube that had to read rows."""
 
-    Args:
-        adviser: chooses their levels.
-        list_materialized: returns the aggregates of the cube.
-        refused: the levels of the aggregates that could not be materialized.
-        keep: makes and keeps an aggregate for some advice, or adds it to `refused`.
-    """
+    adviser: Adviser  # chooses their levels
+    list_materialized: Callable[[], Sequence[MaterializedAggregate]]  # returns the aggregates of the cube
+    refused: Collection[frozenset[str]]  # the levels of the aggregates that could not be materialized
+    # Makes and keeps an aggregate for some advice, or adds it to `refused`.
+    keep: Callable[[Cursor, Build, Advice], None]
 
-    def __init__(
-        self,
-        adviser: Adviser,
-        list_materialized: Callable[[], Sequence[MaterializedAggregate]],
-        refused: Collection[frozenset[str]],
-        keep: Callable[[Cursor, Build, Advice], None],
-    ) -> None:
-        self._adviser = adviser
-        self._list_materialized = list_materialized
-        self._refused = refused
-        self._keep = keep
-        self._misses = Misses(adviser.limits.questions)
+    def __post_init__(self) -> None:
+        self._misses = Misses(self.adviser.limits.questions)
         self._unfit = RecentValues[Miss, int](UNFIT_MAX)  # the misses without an aggregate, with the rows at that time
 
     @property
@@ -64,12 +55,12 @@ class AheadBuilder:
     def note_query(self, miss: Miss | None, plan: QueryPlan, run: Run) -> None:
         """Record a query, with its kind if it reads rows that an aggregate could save."""
         if miss is not None:
-            rows = self._adviser.count_rows(run)
+            rows = self.adviser.count_rows(run)
             rows_then = self._unfit.get(miss)
             is_unfit = rows_then is not None and rows_then / 2 <= rows <= rows_then * 2
-            if is_unfit or not self._adviser.may_be_large(run):
+            if is_unfit or not self.adviser.may_be_large(run):
                 miss = None
-        self._misses.note_query(miss, is_quick=miss is not None and self._adviser.is_quick(plan, miss.measures, run))
+        self._misses.note_query(miss, is_quick=miss is not None and self.adviser.is_quick(plan, miss.measures, run))
 
     def forget_misses(self) -> None:
         """Build nothing for the queries so far."""
@@ -87,7 +78,7 @@ class AheadBuilder:
         rows = 0
         stays = False
         try:
-            rows = self._adviser.count_rows(cursor.rows)
+            rows = self.adviser.count_rows(cursor.rows)
             stays = self._build(cursor, miss, rows)
         except (EngineError, ResultTooLargeError) as error:  # such as a level that cannot be computed
             self._misses.charge(1)
@@ -102,25 +93,25 @@ class AheadBuilder:
 
     def _build(self, cursor: Cursor, miss: Miss, rows: int) -> bool:
         """Build an aggregate if one fits. Return whether it was refused, so that a narrower one may follow."""
-        adviser = self._adviser
+        adviser = self.adviser
         run = cursor.rows
-        declared = [materialized.aggregate for materialized in self._list_materialized() if not materialized.chosen]
+        declared = [materialized.aggregate for materialized in self.list_materialized() if not materialized.chosen]
         if rows * adviser.estimate_width(run) < adviser.limits.rows_min:
             return False
         limit = adviser.find_limit(run, declared)
-        advice = adviser.advise_one(run, miss.levels, limit, self._refused, miss.avoided)
+        advice = adviser.advise_one(run, miss.levels, limit, self.refused, miss.avoided)
         if not advice.choices:
             self._misses.charge(ESTIMATE_COST)
             return False
         shape = adviser.shape(advice.choices[0].levels, miss.avoided)
-        self._keep(cursor, Build(shape, limit), advice)
+        self.keep(cursor, Build(shape, limit), advice)
         self._misses.charge(1)
-        return shape.names in self._refused
+        return shape.names in self.refused
 
     def _is_covered(self, miss: Miss) -> bool:
         return any(
             miss.levels <= aggregate.shape.names
             and miss.measures <= aggregate.shape.answers
             and not miss.avoided & aggregate.tables
-            for aggregate in (materialized.aggregate for materialized in self._list_materialized())
+            for aggregate in (materialized.aggregate for materialized in self.list_materialized())
         )

@@ -72,8 +72,8 @@ def test_the_refusal_of_a_full_table_names_only_the_branches_that_the_caller_may
                 await node.appender.append(LogRequest("create", create_id(), name))
                 write = TableWrite.of_rows("plans", [{"id": 2}], name)
                 await node.appender.append(LogRequest("commit", create_id(), name, (write,)))
-            resolver = node.appender._resolver
-            node.appender._resolver = replace(resolver, guard=SimpleNamespace(check=check), bytes_max=8)
+            resolver = node.appender.resolver
+            node.appender.resolver = replace(resolver, guard=SimpleNamespace(check=check), bytes_max=8)
             with pytest.raises(WriteRefusedError, match="draft") as refused:
                 await node.insert(3)
             assert "secret" not in str(refused.value)

@@ -179,16 +179,16 @@ def test_the_appender_refuses_what_it_cannot_judge_or_store(monkeypatch):
                 await append(build_insert("x", "draft"))
             async with refused(store, ServiceUnavailableError, "table 'notes'"):
                 await append(build_insert(2, table="notes"))
-            resolver = node.appender._resolver
+            resolver = node.appender.resolver
             with monkeypatch.context() as patch:
                 patch.setattr(appender, "WAITING_MAX", 0)
                 async with refused(store, TooManyCommitsError):
                     await node.insert(2)
-            node.appender._resolver = replace(resolver, obstacles=lambda: {"plans": Obstacle("", can_serve=True)})
+            node.appender.resolver = replace(resolver, obstacles=lambda: {"plans": Obstacle("", can_serve=True)})
             async with refused(store, ServiceUnavailableError, "no current copy"):
                 await node.delete(1)
             elsewhere = SimpleNamespace(branches={"Draft": SimpleNamespace(id="")})
-            node.appender._resolver = replace(resolver, bytes_max=16, read_records=lambda: {"b": elsewhere})
+            node.appender.resolver = replace(resolver, bytes_max=16, read_records=lambda: {"b": elsewhere})
             async with refused(store, BranchExistsError):
                 await append(LogRequest("create", create_id(), "draft"))
             await node.insert(2)
@@ -225,7 +225,7 @@ def test_a_node_without_a_column_deletes_nothing_by_it():
             await node.insert(1)
             head = node.follower.head
             wider = replace(head.tables["plans"], columns={"id": "BIGINT", "tag": "VARCHAR"})
-            resolver = node.appender._resolver
+            resolver = node.appender.resolver
             assert resolver._find_complete(replace(head, tables={"plans": wider}), "plans", ["id"]).name == "plans"
             with pytest.raises(LackingColumnError, match="'tag'"):
                 resolver._find_complete(replace(head, tables={"plans": wider}), "plans", ["tag"])
