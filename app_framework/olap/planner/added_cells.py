@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from app_framework._internal.worklist import Worklist
 from app_framework.olap.model.additivity import Additivity, list_divisors
 from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import Ancestor, At, Cumulative, DateShift, Filtered, Per, Rank, Shift
@@ -53,10 +54,8 @@ def _find_cause(model: CubeModel, walk: Cumulative, shown: Sequence[Level]) -> s
     """Return the sentences about the first measure inside a running total that does not add up along its level."""
     additivity = Additivity(model.measures)
     # Each entry has a name, whether it may be a divisor, and whether the window is computed over its rows.
-    left = [(walk.of, False, walk.merged)]
-    seen = {*left}
-    while left:
-        name, is_divided, is_merged = left.pop()
+    left = Worklist([(walk.of, False, walk.merged)])
+    for name, is_divided, is_merged in left:
         measure = model.measures[name]
         if additivity.adds_up(name, walk.level):
             continue
@@ -64,11 +63,9 @@ def _find_cause(model: CubeModel, walk: Cumulative, shown: Sequence[Level]) -> s
             return cause
         if cause := _explain_parents(measure, walk, shown, is_divided=is_divided):
             return cause
-        is_divided |= isinstance(measure, FormulaMeasure) and "/" in measure.text
-        is_merged |= _moves_window(measure, walk)
-        more = {(used, is_divided, is_merged) for used in uses_of(measure)} - seen
-        left += sorted(more)
-        seen |= more
+        divides = is_divided or (isinstance(measure, FormulaMeasure) and "/" in measure.text)
+        merges = is_merged or _moves_window(measure, walk)
+        left.add((used, divides, merges) for used in sorted(uses_of(measure)))
     if walk.merged or any(_moves_window(part, walk) for part in built_on([walk.of], model.measures)):
         return ""
     return _explain_ratios(model, walk, additivity)
@@ -79,10 +76,9 @@ def _explain_ratios(model: CubeModel, walk: Cumulative, additivity: Additivity) 
 
     As a factor, such as a price, either may be part of a sum.
     """
-    left = [walk.of]
-    seen = {walk.of}
-    while left:
-        measure = _find_read_measure(model, left.pop(), walk.level)
+    left = Worklist([walk.of])
+    for used in left:
+        measure = _find_read_measure(model, used, walk.level)
         name = repr(model.find_owner(measure.name))
         if isinstance(measure, AggregateMeasure) and measure.kind in _STATISTICS:
             return (
@@ -98,8 +94,7 @@ def _explain_ratios(model: CubeModel, walk: Cumulative, additivity: Additivity) 
                     " other operands, then divide."
                 )
         if len(measure.uses) == 1 or not {"*", "/"} & {*measure.text}:
-            left += sorted({*measure.uses} - seen)
-            seen |= {*measure.uses}
+            left.add(sorted(measure.uses))
     return ""
 
 

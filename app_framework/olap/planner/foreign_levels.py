@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
+from app_framework._internal.worklist import Worklist
 from app_framework.olap.model.calculation import (
     Ancestor,
     AnyCalculation,
@@ -65,19 +66,14 @@ class ForeignLevels:
         """Yield for each aggregate of a measure the level that leaves each of its fact tables without rows, or None."""
         if not self or name not in self.known:
             return
-        left = [(name, _Place(tuple(levels), tuple(conditions)))]
-        seen = set(left)
-        while left:
-            name, place = left.pop()
-            measure = self.known[name]
+        left = Worklist([(name, _Place(tuple(levels), tuple(conditions)))])
+        for part, place in left:
+            measure = self.known[part]
             if isinstance(measure, AggregateMeasure):
                 lacked = (self.by_application.get(one, frozenset()) for one in sorted(measure.applications))
                 yield [_find_obstacle(place, names) for names in lacked]
-            if isinstance(measure, CalculatedMeasure):
-                place = _move(place, measure.calculation)
-            more = [(used, place) for used in uses_of(measure) if (used, place) not in seen]
-            left += more
-            seen.update(more)
+            inner = _move(place, measure.calculation) if isinstance(measure, CalculatedMeasure) else place
+            left.add((used, inner) for used in uses_of(measure))
 
 
 def _move(place: _Place, calculation: AnyCalculation) -> _Place:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from app_framework._internal.worklist import Worklist
 from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import AnyCalculation, Cumulative
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, FormulaMeasure, Measure
@@ -27,13 +28,10 @@ def is_running_total(calculation: AnyCalculation, known: Mapping[str, Measure]) 
 
 def has_only_running_totals(name: str, known: Mapping[str, Measure], way: Level) -> bool:
     """Return whether a measure is a running total along the calendar of a level, or a formula over such totals."""
-    left = [name]
-    seen = {name}
-    while left:
-        measure = known[left.pop()]
+    left = Worklist([name])
+    for measure in map(known.__getitem__, left):
         if isinstance(measure, FormulaMeasure):
-            left += {*measure.uses} - seen
-            seen.update(measure.uses)
+            left.add(measure.uses)
             continue
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
         if not (isinstance(step, Cumulative) and is_running_total(step, known) and is_along(way, step.level)):

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import NoReturn
 
+from app_framework._internal.worklist import Worklist
 from app_framework.olap.model.aggregation import SUM
 from app_framework.olap.model.calculation import Cumulative, DateShift, Filtered
 from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure, built_on, uses_of
@@ -46,16 +47,13 @@ def _adds_shifted_days(measure: Measure, known: Mapping[str, Measure]) -> bool:
 
 def _has_shift(name: str, level: Level, known: Mapping[str, Measure]) -> bool:
     """Return whether a measure reads the days some months away, not counting those inside other measures along time."""
-    left = [name]
-    seen = {name}
-    while left:
-        measure = known[left.pop()]
+    left = Worklist([name])
+    for measure in map(known.__getitem__, left):
         step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
         if isinstance(step, DateShift) and step.period and step.period.months and step.level == level:
             return True
         if not isinstance(step, Walk):
-            left += (more := {*uses_of(measure)} - seen)
-            seen |= more
+            left.add(uses_of(measure))
     return False
 
 
