@@ -141,22 +141,19 @@ class RelativeDates:
         Raises:
             QueryError: the calendar does not have a fiscal period.
         """
-        query = await self._pin_periods(query)
-        if not self.may_need_members(query):
+        if not (has_periods(query) or self.may_need_members(query)):
             return query
-        steps = self._cover_ranges(query)
-        is_done, query = await run_off_loop(partial(_resume, steps, None), if_long=is_long(query))
+        steps = self._pin(query)
+        if_long = is_long(query)
+        is_done, query = await run_off_loop(partial(_resume, steps, None), if_long=if_long)
         while not is_done:
             cells = await self._cube.query(query)
-            is_done, query = _resume(steps, cells)
+            is_done, query = await run_off_loop(partial(_resume, steps, cells), if_long=if_long)
         return query
 
     def pin_sync(self, query: CubeQuery) -> CubeQuery:
         """Return the query like `pin`, and block this thread until then."""
-        query = self._pin_periods_sync(query)
-        if not self.may_need_members(query):
-            return query
-        steps = self._cover_ranges(query)
+        steps = self._pin(query)
         is_done, query = _resume(steps, None)
         while not is_done:
             is_done, query = _resume(steps, self._cube.query_sync(query))
@@ -169,33 +166,23 @@ class RelativeDates:
             return False
         return has_periods(query) or _has_ranges(query) or has_filtered_ranges(model)
 
-    async def _pin_periods(self, query: CubeQuery) -> CubeQuery:
-        if not has_periods(query):
-            return query
-        latest = {}
-        for name, (levels, probe) in (await run_off_loop(lambda: self._probes(query), if_long=is_long(query))).items():
-            key = self._key(probe)
-            known = self._recall(key, probe) or self._keep(key, levels, probe, await self._cube.query(probe))
-            latest[name] = known[1]
-        pinned = self._pinned(query, latest)
-        found = {}
-        for lookup in await run_off_loop(partial(self._list_fiscal, pinned), if_long=is_long(query)):
-            period = self._recall_period(lookup) or self._complete(lookup, await self._cube.query(lookup.probe))
-            found[lookup.name, lookup.period] = period
-        return _replace_periods(pinned, found)
+    def _pin(self, query: CubeQuery) -> _Probing[CubeQuery]:
+        if has_periods(query):
+            query = yield from self._pin_periods(query)
+        if self.may_need_members(query):
+            query = yield from self._cover_ranges(query)
+        return query
 
-    def _pin_periods_sync(self, query: CubeQuery) -> CubeQuery:
-        if not has_periods(query):
-            return query
+    def _pin_periods(self, query: CubeQuery) -> _Probing[CubeQuery]:
         latest = {}
         for name, (levels, probe) in self._probes(query).items():
             key = self._key(probe)
-            known = self._recall(key, probe) or self._keep(key, levels, probe, self._cube.query_sync(probe))
+            known = self._recall(key, probe) or self._keep(key, levels, probe, (yield probe))
             latest[name] = known[1]
         pinned = self._pinned(query, latest)
         found = {}
         for lookup in self._list_fiscal(pinned):
-            period = self._recall_period(lookup) or self._complete(lookup, self._cube.query_sync(lookup.probe))
+            period = self._recall_period(lookup) or self._complete(lookup, (yield lookup.probe))
             found[lookup.name, lookup.period] = period
         return _replace_periods(pinned, found)
 
