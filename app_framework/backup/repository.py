@@ -394,19 +394,6 @@ class BackupRepository:
         """Return the id of the full backup with which a restore of another one begins."""
         return backup.full or self.chain(backup)[0].id
 
-    def remove_old(self, kind: str, name: str, *, before: datetime) -> list[str]:
-        """Remove backups of one item that are not needed to restore any time after `before`, and return their ids."""
-        labels = self.list_labels(kind, name)
-        retained = set[str]()
-        for installation in {label.installation for label in labels}:
-            ids = [label.id for label in labels if label.installation == installation]
-            needed = self.select([installation]).newest(kind, name, until=before)
-            retained.update(ids[ids.index(needed.id) :] if needed else ids)
-        retained.update(
-            {(label.installation, label.file_id): label.id for label in labels if not label.is_damaged}.values()
-        )
-        return self.remove_expired(kind, name, find_unneeded(labels, retained))
-
     def remove_expired(self, kind: str, name: str, expired: Sequence[Label]) -> list[str]:
         """Remove some backups of one item and the remains of interrupted ones, and return the ids of the former.
 

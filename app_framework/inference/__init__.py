@@ -2,6 +2,6 @@
 
 tables = tables_of_files(["sales.csv"])
 with Database.open(tables=tables) as database:
-    application = await infer_application(database, tables)
+    application = await infer_application(database, tables, {})
 application.cube.definition
 """

@@ -63,23 +63,12 @@ class TableStudy:
 
 
 async def infer_application(
-    database: Database, tables: Sequence[Table], levels: Mapping[str, Sequence[str]] | None = None
+    database: Database, tables: Sequence[Table], given: Mapping[str, Declarations], earlier: EarlierNames = NO_NAMES
 ) -> InferredApplication:
     """Return the application for the loaded tables of a database, which gets the references between them.
 
-    Args:
-        database: the database. The references that it has already are kept.
-        tables: the declarations of its tables.
-        levels: by table, the columns that are levels whatever their values are. Keys and referring columns always are.
+    The references that it has already are kept. Tables without `given` declarations have those of their files.
     """
-    given = {name: Declarations(columns) for name, columns in (levels or {}).items()}
-    return await infer_with_declarations(database, tables, given)
-
-
-async def infer_with_declarations(
-    database: Database, tables: Sequence[Table], given: Mapping[str, Declarations], earlier: EarlierNames = NO_NAMES
-) -> InferredApplication:
-    """Return the application like `infer_application`. Tables without declarations have those of their files."""
     declared = [*database.references]
 
     def find_roles(reader: Reader, table: Table, known: Declarations) -> TableRoles:

@@ -15,7 +15,7 @@ from app_framework.database.database import Database
 from app_framework.database.model.schema import Table
 from app_framework.database.properties import ColumnProperties, DatabaseProperties
 from app_framework.files.formats import LAKES
-from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_with_declarations
+from app_framework.inference.application import INFERENCE_S_MAX, InferredApplication, infer_application
 from app_framework.inference.column_words import BALANCES, has_word, split_name
 from app_framework.inference.declarations import Declarations
 from app_framework.inference.exponents import DUMPED_NULL, choose_number_types, has_dumped_nulls
@@ -90,7 +90,7 @@ class InferenceConfiguration:
     ) -> InferredApplication:
         """The tables and the cube."""
         with progress("Finding levels and measures"):
-            inferred = await infer_with_declarations(
+            inferred = await infer_application(
                 loaded_files.database,
                 loaded_files.tables,
                 frames.by_table if frames else {},

@@ -58,10 +58,6 @@ class QueryProblem:
         whole = self.field.partition("[")[0].partition(".")[0]
         return whole in (name, "") or name in self.near
 
-    def to_dict(self) -> dict[str, object]:
-        """Return the entry of a problem document."""
-        return {"code": self.code, "field": self.field, "detail": self.detail, "near": list(self.near)}
-
     def __str__(self) -> str:
         return with_near(f"{self.field}: {self.detail}" if self.field else self.detail, self.near)
 

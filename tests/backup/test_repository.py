@@ -16,6 +16,7 @@ import pytest
 from app_framework.backup import storage
 from app_framework.backup.errors import BackupAddressError, DamagedBackupError, UnknownBackupError
 from app_framework.backup.repository import Backup, BackupRepository
+from app_framework.backup.retention import Retention
 from app_framework.backup.source import BackupContent
 from app_framework.backup.storage import UNFINISHED_RETAINED_S, open_storage
 from app_framework.files import remote
@@ -89,6 +90,13 @@ def test_a_file_that_is_too_large_for_an_object_has_several(
     assert max(sizes) == (1_000 if "bucket" in str(folder) else 2_345)
 
 
+def remove_old(repository: BackupRepository, *, keep_days: float) -> list[str]:
+    """Remove the expired backups of a daily schedule."""
+    labels = repository.list_labels("databases", "Spade")
+    expired = Retention(timedelta(days=keep_days)).find_expired(labels, lambda last: last + timedelta(days=1))
+    return repository.remove_expired("databases", "Spade", expired)
+
+
 def texts(repository: BackupRepository, spool: Path, until: datetime | None = None) -> list[str]:
     """Return the contents that a restore reads."""
     found = []
@@ -151,7 +159,7 @@ def test_new_backups_replace_one_with_a_damaged_manifest(tmp_path: Path) -> None
         repository.find("databases", "Spade")
     write(repository, 2, "c")
     assert texts(repository, tmp_path) == ["a", "c"]
-    assert repository.remove_old("databases", "Spade", before=START + timedelta(days=1.5)) == []
+    assert remove_old(repository, keep_days=0.5) == []
 
 
 def test_a_backup_is_removed_from_a_bucket(place: tuple[Path, BackupRepository]) -> None:
@@ -168,12 +176,12 @@ def test_only_what_no_restore_needs_is_removed(tmp_path: Path) -> None:
     for day in range(12):
         write(repository, day, str(day), incremental=day % 4 != 0)
     begin = START + timedelta(days=6.5)
-    removed = repository.remove_old("databases", "Spade", before=begin)
+    removed = remove_old(repository, keep_days=4.5)
     assert [each[8:10] for each in removed] == ["01", "02", "03", "04"]
     assert texts(repository, tmp_path, begin) == ["4", "5", "6"]
     assert texts(repository, tmp_path) == ["8", "9", "10", "11"]
-    assert repository.remove_old("databases", "Spade", before=begin) == []
-    assert repository.remove_old("databases", "Spade", before=START) == []
+    assert remove_old(repository, keep_days=4.5) == []
+    assert remove_old(repository, keep_days=11) == []
 
 
 def test_remains_of_interrupted_backups_are_removed_when_they_are_old(tmp_path: Path) -> None:
@@ -186,7 +194,7 @@ def test_remains_of_interrupted_backups_are_removed_when_they_are_old(tmp_path: 
     long_ago = time.time() - UNFINISHED_RETAINED_S - 1
     for path in (old / "documents.db", old):
         os.utime(path, (long_ago, long_ago))
-    repository.remove_old("databases", "Spade", before=START)
+    remove_old(repository, keep_days=1)
     assert (old.exists(), young.exists()) == (False, True)
 
 
@@ -227,7 +235,7 @@ def test_only_files_of_interrupted_backups_are_removed_from_a_bucket(memory_buck
         stored.time -= timedelta(seconds=2 * UNFINISHED_RETAINED_S)
     memory_bucket.objects[f"{ITEM}/{running}/documents.db.2"] = StoredObject()
     before = memory_bucket.list_files()
-    repository.remove_old("databases", "Spade", before=START)
+    remove_old(repository, keep_days=1)
     assert before - memory_bucket.list_files() == {f"{ITEM}/{name}" for name in remains}
 
 
@@ -247,7 +255,7 @@ def test_only_files_of_interrupted_backups_are_removed_from_a_folder(tmp_path: P
     before = set(item.rglob("*"))
     for path in before:
         os.utime(path, (long_ago, long_ago), follow_symlinks=not path.is_symlink())
-    repository.remove_old("databases", "Spade", before=START)
+    remove_old(repository, keep_days=1)
     assert before - set(item.rglob("*")) == {item / name for name in (*remains, "b.unfinished")}
 
 
@@ -265,7 +273,7 @@ def test_uploads_have_checksums_only_if_the_bucket_demands_them(
     write(repository, 1, "B", incremental=False)
     write(repository, 2, "c")
     restarted = BackupRepository(open_storage(memory_bucket.address))
-    assert restarted.remove_old("databases", "Spade", before=START + timedelta(days=2)) == [expired.id]
+    assert remove_old(restarted, keep_days=0.5) == [expired.id]
     assert not any(expired.id in key for key in memory_bucket.objects)
     assert texts(restarted, tmp_path) == ["B", "c"]
     assert "AWS_REQUEST_CHECKSUM_CALCULATION" not in os.environ
@@ -298,5 +306,5 @@ def test_a_locked_backup_keeps_its_base_but_no_older_backups(memory_bucket: Memo
     ids = [write(repository, day, str(day), incremental=day % 2 == 1).id for day in range(5)]
     memory_bucket.locked = {key for key in memory_bucket.objects if ids[3] in key}
     with pytest.raises(BackupAddressError, match="locked"):
-        repository.remove_old("databases", "Spade", before=START + timedelta(days=5))
+        remove_old(repository, keep_days=0)
     assert repository.ids("databases", "Spade") == ids[2:]

@@ -151,7 +151,8 @@ def test_the_last_backup_is_the_newest_after_a_wrong_clock(
 def test_a_new_installation_leaves_unlabelled_backups_alone(repository: BackupRepository) -> None:
     write(repository, None, 0, "first")
     assert not write(repository, NEW, 1, "second").base
-    assert repository.remove_old(*ITEM, before=START + 9 * DAY) == []
+    labels = repository.open_for(NEW).list_labels(*ITEM)
+    assert Retention(HOUR).find_expired(labels, lambda last: last + DAY) == []
     with pytest.raises(UnclearInstallationError, match=r"(?s)unlabelled .* new "):
         choose_installation(repository, None)
     assert choose_installation(repository, None, until=START).id == "unlabelled"

@@ -40,4 +40,4 @@ def open_files(*files: Path) -> InferredApplication:
     """Load files as `af open` does, and return what is inferred from them."""
     tables = tables_of_files([str(file) for file in files])
     with Database.open(tables=tables) as database:
-        return asyncio.run(infer_application(database, tables))
+        return asyncio.run(infer_application(database, tables, {}))

@@ -39,7 +39,7 @@ def open_folder(folder: Path, settings: Sequence[str] = ()) -> Opened:
     tables = [replace(table, load_listener=opened.files.receive_warnings) for table in opened.tables]
 
     async def inspect(database: Database) -> Opened:
-        application = await infer_application(database, tables)
+        application = await infer_application(database, tables, {})
         model = Cube.of(application.cube.definition, database).model
         reached = {join.table.name for join in model.joins.joins.values()}
         warnings = await WarningFinder(database, opened.files, {}).find(model, reached, application)

@@ -164,7 +164,7 @@ def test_a_wide_file_opens_within_a_small_memory_limit(tmp_path: Path, missing: 
     columns = {f"c{place}": [missing, *((row * place + row) % 997 / 10 for row in range(200))] for place in range(200)}
     tables = tables_of_files([str(write(tmp_path / "wide.csv", columns))])
     with Database.open(tables=tables, limits=DatabaseLimits(memory_limit=300_000_000)) as database:
-        assert len(asyncio.run(infer_application(database, tables)).cube.measures) == 201
+        assert len(asyncio.run(infer_application(database, tables, {})).cube.measures) == 201
 
 
 def test_dates_of_eight_digits_are_a_calendar(infer: Infer) -> None:

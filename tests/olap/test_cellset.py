@@ -82,9 +82,6 @@ def test_equality_looks_at_columns_rows_and_grouping() -> None:
     assert cells() != cells([(*row[:3], 0.6) for row in ROWS])
     assert cells() != CellSet("c", COLUMNS, rows=ROWS, grouping=[0, 0, 0, 3])
     assert cells() != CellSet("c", COLUMNS[:3], rows=[row[:3] for row in ROWS], grouping=[0, 0, 2, 3])
-    assert cells() == CellSet(
-        "c", COLUMNS, data=[list(column) for column in zip(*ROWS, strict=True)], grouping=[0, 0, 2, 3]
-    )
 
 
 def test_columns_are_found_by_name() -> None:

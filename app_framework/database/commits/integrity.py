@@ -28,28 +28,21 @@ class ReferenceCheck:
     Args:
         tables: the existing tables.
         declared: the names of all declared tables. References to tables that failed to load are not reported again.
-        path: the place of the list of references in the configuration.
 
     Attributes:
         references: the valid references, with the path of each.
     """
 
-    def __init__(
-        self,
-        tables: Mapping[str, TableSchema],
-        declared: Iterable[str],
-        path: tuple[str | int, ...] = ("database", "references"),
-    ) -> None:
+    def __init__(self, tables: Mapping[str, TableSchema], declared: Iterable[str]) -> None:
         self.references: list[tuple[Reference, tuple[str | int, ...]]] = []
         self.problems: list[ModelProblem] = []
         self._tables = tables
         self._declared = frozenset(declared)
-        self._path = path
 
     def read(self, texts: Sequence[str | Reference]) -> tuple[Reference, ...]:
         """Return the valid references, and collect the problems of the others."""
         for position, text in enumerate(texts):
-            path = (*self._path, position)
+            path = ("database", "references", position)
             try:
                 reference = text if isinstance(text, Reference) else Reference.parse(text)
             except ReferenceSyntaxError as error:

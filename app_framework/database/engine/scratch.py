@@ -18,15 +18,10 @@ ATTACH_SCRATCH = f"ATTACH ':memory:' AS {quote(CATALOG)}"
 
 @dataclass(frozen=True, slots=True)
 class ScratchTable:
-    """The name of a new temporary table, and the versions from which it can be made."""
+    """The name of a new temporary table, and the version from which it can be made."""
 
     name: str  # the name of the table, as SQL
     version: int  # the newest version, in which the tables of the model are read
-    oldest: int  # the oldest retained version. Rows removed since then can still be read.
-
-    def beside(self, number: int) -> str:
-        """Return the name, as SQL, of an additional table that belongs to this one."""
-        return f'{self.name[:-1]} {number}"'
 
 
 class Scratch:

@@ -148,13 +148,7 @@ def add_entries(
 
 
 def read_documents(
-    files: Sequence[Path],
-    path: Path,
-    log: str,
-    settings: DocumentDatabaseSettings,
-    *,
-    is_durable: bool = True,
-    is_check: bool = False,
+    files: Sequence[Path], path: Path, log: str, settings: DocumentDatabaseSettings, *, is_check: bool = False
 ) -> tuple[Mapping[str, bytes], str]:
     """Make the file of a new replica from backups.
 
@@ -163,7 +157,6 @@ def read_documents(
         path: the new file.
         log: the new log id.
         settings: the settings of the database.
-        is_durable: whether to wait for the disk.
         is_check: whether to leave out waiting cluster transactions, so that the counts are those of the backup.
 
     Returns:
@@ -177,7 +170,7 @@ def read_documents(
         raise sqlite3.DatabaseError(f"its file {damage}")
     with _opened(files[0]) as copy:
         copy.execute("DROP TABLE IF EXISTS entries")
-    file = DatabaseFile.adopt(files[0], path, log=log, is_durable=is_durable)
+    file = DatabaseFile.adopt(files[0], path, log=log)
     try:
         file.strategies = settings.strategy
         file.retained_revisions = settings.revisions_of

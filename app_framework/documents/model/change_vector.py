@@ -5,8 +5,8 @@ A vector has one entry for each database file (log) whose changes a version buil
 neither covers the other are in conflict.
 
 >>> ours, theirs = ChangeVector.parse("A:7,B:5"), ChangeVector.parse("A:8,B:5")
->>> theirs.compare(ours), str(theirs.merge(ChangeVector.parse("B:9")))
-('newer', 'A:8,B:9')
+>>> theirs.covers(ours), str(theirs.merge(ChangeVector.parse("B:9")))
+(True, 'A:8,B:9')
 """
 
 from __future__ import annotations
@@ -14,11 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Literal
 
 from app_framework.errors import UserError
-
-Order = Literal["newer", "older", "equal", "conflict"]
 
 CHARS_MAX = 1 << 20
 """The largest text of a vector that is read. It has space for more than 30,000 database files.
@@ -60,14 +57,6 @@ class ChangeVector:
             InvalidVectorError: if the text is not a change vector.
         """
         return _remembered(text) if len(text) <= REMEMBERED_CHARS_MAX else _parse_vector(text)
-
-    def compare(self, local: ChangeVector) -> Order:
-        """Return what this vector is, seen from a local one: ``newer`` replaces it, ``older`` is ignored."""
-        ours = self.covers(local)
-        theirs = local.covers(self)
-        if ours:
-            return "equal" if theirs else "newer"
-        return "older" if theirs else "conflict"
 
     def covers(self, other: ChangeVector) -> bool:
         """Return whether this vector contains every change of another one."""

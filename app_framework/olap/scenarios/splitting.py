@@ -146,6 +146,6 @@ def read_branch(key: str) -> str:
     return key.partition("@")[2] or MASTER
 
 
-def refuse(field: str, text: str, code: str = INVALID_QUERY) -> QueryError:
+def refuse(field: str, text: str) -> QueryError:
     """Return the exception for one problem."""
-    return QueryError.of([QueryProblem(code, field, text)])
+    return QueryError.of([QueryProblem(INVALID_QUERY, field, text)])

@@ -61,7 +61,7 @@ def test_a_scratch_table_is_of_one_version_and_everybody_sees_it(database: Datab
 
     def make(cursor: Cursor) -> str:
         with database.scratch(cursor) as table:
-            assert (table.version, table.oldest) == (version, database.versions[0])
+            assert table.version == version
             cursor.execute(f"CREATE TABLE {table.name} AS SELECT count(*) AS n FROM items")
         return table.name
 

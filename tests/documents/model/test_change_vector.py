@@ -35,18 +35,13 @@ def test_two_vectors_are_ordered_only_when_one_covers_the_other(
     remote: str, local: str, order: str, merged: str, distance: int
 ) -> None:
     ours, theirs = ChangeVector.parse(local), ChangeVector.parse(remote)
-    assert theirs.compare(ours) == order
+    assert theirs.covers(ours) == (order in ("newer", "equal"))
+    assert ours.covers(theirs) == (order in ("older", "equal"))
     assert str(theirs.merge(ours)) == merged
     assert theirs.distance(ours) == distance
 
 
 VECTORS = st.dictionaries(st.sampled_from(["A", "B", "A-x1", "C-k9"]), st.integers(0, 5)).map(ChangeVector)
-
-
-@given(VECTORS, VECTORS)
-def test_the_order_is_the_opposite_from_the_other_side(a: ChangeVector, b: ChangeVector) -> None:
-    opposite = {"newer": "older", "older": "newer", "equal": "equal", "conflict": "conflict"}
-    assert b.compare(a) == opposite[a.compare(b)]
 
 
 @given(VECTORS, VECTORS, VECTORS)
@@ -56,7 +51,7 @@ def test_a_merge_does_not_depend_on_the_order_and_covers_both(
     assert a.merge(b) == b.merge(a)
     assert a.merge(b).merge(c) == a.merge(b.merge(c)) == a.merge(b, c)
     assert a.merge(a) == a
-    assert a.merge(b).compare(a) in ("newer", "equal")
+    assert a.merge(b).covers(a)
     assert a.merge(b).covers(b)
 
 
