@@ -17,13 +17,13 @@ from pathlib import Path
 
 from app_framework._internal.files.damage import check_json_text, find_loss, quarantine, refuse_zeros
 from app_framework._internal.files.disk import with_free_space
-from app_framework._internal.system.durability import SQLITE_FULL_SYNC, set_synchronous
 from app_framework._internal.text.json_text import parse
 from app_framework.cluster.membership.conflicts import conflicts_folder, keep_conflicts
 from app_framework.storage.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_sentinel import FileSentinel, new_text
-from app_framework.storage.free_space import SHORT_LOG, SHRINKABLE, release_space
+from app_framework.storage.free_space import SHORT_LOG, release_space
 from app_framework.storage.soundness import Soundness
+from app_framework.storage.sqlite_files import connect, create_file
 from app_framework.storage.upgrades import make_shrinkable
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog
 from app_framework.tables.operations import REQUEST_PREFIX, EntryRow
@@ -74,14 +74,14 @@ class TableFile:
         self.path = path
         self.is_untidy = False
         """Whether `tidy` has more to do."""
-        self._synchronous = "FULL" if is_durable else "OFF"
+        self._is_durable = is_durable
         self._saved: dict[int, tuple[int | None, PartitionState]] = {}
         self.soundness = Soundness(path, lambda connection: check_json_text(connection, "rows", "value"))
         if path.exists():
             self.soundness.check_before_use()
         else:
             quarantine(path, path.parent)  # a new file must not get the log of a lost one
-            _create(path)
+            create_file(path, _SCHEMA, {"format": str(FORMAT), "id": secrets.token_hex(8)}, is_durable=True)
         try:
             with ExitStack() as opened:
                 self._writer = opened.enter_context(closing(self._connect()))
@@ -312,13 +312,7 @@ class TableFile:
 
     def _connect(self) -> sqlite3.Connection:
         self.soundness.report(find_loss(self.path))
-        connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=64)
-        try:
-            set_synchronous(connection, self._synchronous)
-        except sqlite3.Error:  # the file is damaged
-            connection.close()
-            raise
-        return connection
+        return connect(self.path, is_durable=self._is_durable)
 
 
 class PartitionRows:
@@ -405,18 +399,3 @@ class PartitionRows:
 
 def _read_row(key: str, sequence: int, value: str | None) -> Row:
     return Row(key, sequence, value and refuse_zeros(value))
-
-
-def _create(path: Path) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f"{path.name}.new")
-    new.unlink(missing_ok=True)
-    with closing(sqlite3.connect(new, isolation_level=None)) as connection:
-        connection.execute(SQLITE_FULL_SYNC)
-        connection.execute(SHRINKABLE)
-        connection.execute("PRAGMA journal_mode=WAL")
-        connection.executescript(f"BEGIN;{_SCHEMA}")
-        values = [("format", str(FORMAT)), ("id", secrets.token_hex(8))]
-        connection.executemany("INSERT INTO meta VALUES(?, ?)", values)
-        connection.execute("COMMIT")
-    new.replace(path)

@@ -35,7 +35,6 @@ from typing import TypeVar, cast
 
 from app_framework._internal.files.damage import check_json_text, describe_corruption, find_loss, refuse_zeros
 from app_framework._internal.files.disk import with_free_space
-from app_framework._internal.system.durability import set_synchronous
 from app_framework._internal.text.json_text import parse, write
 from app_framework.documents.errors import (
     ConcurrencyError,
@@ -60,8 +59,9 @@ from app_framework.documents.storage.receipts import Receipt, WriteAttempt, Writ
 from app_framework.errors import UserError
 from app_framework.storage.errors import DatabaseFileError, DatabaseWriteError
 from app_framework.storage.file_sentinel import FileSentinel, new_text
-from app_framework.storage.free_space import SHORT_LOG, SHRINKABLE
+from app_framework.storage.free_space import SHORT_LOG
 from app_framework.storage.soundness import Soundness
+from app_framework.storage.sqlite_files import connect, create_file
 from app_framework.storage.upgrades import make_shrinkable
 
 FORMAT = 1
@@ -303,7 +303,7 @@ class DatabaseFile:
         """Returns the strategy for the conflicts of a collection. Call `resolve_again` after a change."""
         self.retained_revisions: Callable[[str], int] = _retain_no_revisions
         """Returns how many revisions of a document a collection keeps; 0 for versions that lost a conflict only."""
-        self._synchronous = _choose_synchronous_mode(is_durable)
+        self._is_durable = is_durable
         try:
             with ExitStack() as opened:
                 self._writer = opened.enter_context(closing(self.connect()))
@@ -355,19 +355,10 @@ class DatabaseFile:
             is_durable: see `DatabaseFile`.
         """
         path.parent.mkdir(parents=True, exist_ok=True)
-        new = path.with_name(f"{path.name}.new")
-        new.unlink(missing_ok=True)
-        with closing(sqlite3.connect(new, isolation_level=None)) as connection:
-            set_synchronous(connection, _choose_synchronous_mode(is_durable))
-            connection.execute(SHRINKABLE)
-            connection.execute("PRAGMA journal_mode=WAL")
-            connection.executescript(f"BEGIN;{_SCHEMA}{ATTACHMENTS}")
-            values = {"format": str(FORMAT), "log": log, "end": "0", "seen": "", "base": "0 ", "purged": ""}
-            values |= {"mark": new_text(), "unconfirmed": "", "gaps": ""}
-            connection.executemany("INSERT INTO meta VALUES(?, ?)", values.items())
-            connection.execute("COMMIT")
-        FileSentinel(path, is_durable=is_durable).write([values["mark"]])
-        new.replace(path)
+        meta = {"format": str(FORMAT), "log": log, "end": "0", "seen": "", "base": "0 ", "purged": ""}
+        meta |= {"mark": new_text(), "unconfirmed": "", "gaps": ""}
+        FileSentinel(path, is_durable=is_durable).write([meta["mark"]])  # a file without it would be an older copy
+        create_file(path, _SCHEMA + ATTACHMENTS, meta, is_durable=is_durable)
         return cls._with_new_log(path, is_durable)
 
     @classmethod
@@ -392,8 +383,7 @@ class DatabaseFile:
             is_alone: whether no other replica has what an older copy lacks. Then its readers begin again, because they
                 may have documents that are lost.
         """
-        with closing(sqlite3.connect(copy, isolation_level=None)) as connection:
-            set_synchronous(connection, _choose_synchronous_mode(is_durable))
+        with closing(connect(copy, is_durable=is_durable)) as connection:
             connection.execute("BEGIN IMMEDIATE")
             meta = dict(connection.execute("SELECT name, value FROM meta"))
             end = int(meta["end"]) if known is None else known
@@ -1240,13 +1230,7 @@ class DatabaseFile:
     def connect(self) -> sqlite3.Connection:
         """Open a connection of its own, for any thread."""
         self.soundness.report(find_loss(self.path))
-        connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=64)
-        try:
-            set_synchronous(connection, self._synchronous)
-        except sqlite3.Error:  # the file is damaged
-            connection.close()
-            raise
-        return connection
+        return connect(self.path, is_durable=self._is_durable)
 
     def _check_format(self) -> None:
         found = int(self._meta.get("format", 0))
@@ -1402,11 +1386,6 @@ def _build_conflict_row(conflict: Resolution, versions: Versions) -> Version:
 def _classify_conflict(conflict: Resolution) -> int:
     """Return the state of a document with several versions."""
     return DELETED if conflict.version is not None and conflict.version.body is None else CONFLICTED
-
-
-def _choose_synchronous_mode(is_durable: bool) -> str:
-    """Return the mode in which SQLite writes: whether it waits for the disk."""
-    return "FULL" if is_durable else "OFF"
 
 
 def _read_version(columns: Sequence[object]) -> Version:
