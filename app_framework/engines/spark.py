@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from datetime import datetime
 from threading import Event, Lock, Timer
-from typing import TYPE_CHECKING, Any, TypeVar, override
+from typing import TYPE_CHECKING, Any, override
 from urllib.parse import quote
 from uuid import uuid4
 
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
 # The client warns whenever one of its modules is imported. Cells are read as Arrow, without pandas.
 warnings.filterwarnings("ignore", "PySpark does not yet fully support pandas", FutureWarning)
 
-T = TypeVar("T")
 SILENCE_S = 30
 RETRIES = 3
 """Attempts to reach a server again that does not respond. The client waits some milliseconds, then longer."""
@@ -287,7 +286,7 @@ class Spark(CellEngine):
             with suppress(PySparkException):  # the server may be away
                 session.stop()
 
-    def _ask(self, ask: Callable[[SparkSession], T], timeout_s: float = SILENCE_S, time_zone: str = "UTC") -> T:
+    def _ask[T](self, ask: Callable[[SparkSession], T], timeout_s: float = SILENCE_S, time_zone: str = "UTC") -> T:
         """Return the result from Spark. Its queries end when they time out.
 
         Servers forget the sessions that they have not heard of for long, and all of them when they start.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 from app_framework.database.versions.branches import MASTER
 
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from app_framework.security.changes import Author
     from app_framework.security.cube_rules import ReadablePart
 
-T = TypeVar("T")
 ROWS_MAX = 1_000_000
 """The default for the number of rows in the largest result of a cube."""
 
@@ -161,7 +160,7 @@ class Queryable(ABC):
         """Return the branches beside master."""
 
     @abstractmethod
-    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+    def run_from_thread[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in an event loop where it can query the cube, and block this thread until it ends."""
 
     @property

@@ -6,14 +6,13 @@ import asyncio
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework.errors import ServiceUnavailableError, UserError
 
 if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery
 
-T = TypeVar("T")
 
 LONG_CHARS = 2_000
 LONG_VALUES = 2_000
@@ -34,7 +33,7 @@ def is_long(query: CubeQuery) -> bool:
     return query.filter_values > LONG_VALUES or has_long_definitions(query.define)
 
 
-async def run_off_loop(work: Callable[[], T], *, if_long: bool) -> T:
+async def run_off_loop[T](work: Callable[[], T], *, if_long: bool) -> T:
     """Return the result of some work, which runs in the thread if it is long."""
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work) if if_long else work()
 

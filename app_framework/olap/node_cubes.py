@@ -18,7 +18,7 @@ from functools import cached_property, partial
 from importlib.util import find_spec
 from io import BytesIO
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from app_framework._internal.concurrency.deadline import refuse_after_deadline, share_timeout
 from app_framework._internal.current_user import CURRENT_USER, NoUser, acting_as, find_user, identify_user
@@ -54,8 +54,6 @@ if TYPE_CHECKING:
     from app_framework.security.principal import Principal
 
 _logger = logging.getLogger("app_framework.olap.following")
-T = TypeVar("T")
-R = TypeVar("R", Answer, CellRows)
 ROWS_IN_LOOP_MAX = 20_000
 """Longer results are converted in a thread, so that the node serves other requests meanwhile."""
 
@@ -132,7 +130,7 @@ class NodeCubeAccess(CubeAccess):
         whole._find_user = whole._find_key_owner = lambda: NoUser.APPLICATION  # noqa: SLF001
         return whole
 
-    async def run_in_loop(self, work: Work[T]) -> T:
+    async def run_in_loop[T](self, work: Work[T]) -> T:
         """Run a coroutine in the event loop, for the user of the caller."""
         with acting_as(find_user(self._loop)), share_timeout():
             return await super().run_in_loop(work)
@@ -401,7 +399,7 @@ def _has_many_rows(rows: RowSet, wanted: Drillthrough) -> bool:
     return count_page(rows.count, wanted.offset, wanted.limit) > PYTHON_ROWS_MAX
 
 
-def _convert_in_bulk(kind: type[R], document: Document, result: ArrowCellSet | RowSet) -> R:
+def _convert_in_bulk[R: (Answer, CellRows)](kind: type[R], document: Document, result: ArrowCellSet | RowSet) -> R:
     """Return a large result whose cells stay in Arrow."""
     from app_framework.client.arrow_cells import ArrowCells
     from app_framework.olap.execution import arrow

@@ -15,10 +15,12 @@ from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.deletions import DELETED, PREFIX, record_deletion
 from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import write_record
-from app_framework.storage.records import Record
+from app_framework.storage.records import StoredRecord
 
 
-async def write_new(store: ConsensusStore, record: Record, former: Record | None, prefixes: Sequence[str]) -> Record:
+async def write_new[Record: StoredRecord](
+    store: ConsensusStore, record: Record, former: Record | None, prefixes: Sequence[str]
+) -> Record:
     """Write the record of something new, and return it with its revision.
 
     Args:
@@ -45,7 +47,7 @@ async def write_new(store: ConsensusStore, record: Record, former: Record | None
             # Otherwise, a node has only confirmed the deletion.
 
 
-async def confirm_deletion(
+async def confirm_deletion[Record: StoredRecord](
     store: ConsensusStore, record: Record, node: str, nodes: Iterable[str], prefixes: Sequence[str]
 ) -> Record:
     """Record that a node has seen a deletion. The last node removes the record, and everything that belongs to it.

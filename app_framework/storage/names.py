@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TypedDict, TypeVar
+from typing import TypedDict
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}\Z")
 """The names that databases and tables can have."""
 
-Named = TypeVar("Named", bound=Mapping[str, object])
 
-
-def check_names(declared: Named, kind: str) -> Named:
+def check_names[Named: Mapping[str, object]](declared: Named, kind: str) -> Named:
     """Return what is declared by name. A wrong name would be refused later, again and again.
 
     Raises:

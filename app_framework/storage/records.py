@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any, ClassVar, Protocol, Self, TypeVar
+from typing import Any, ClassVar, Protocol, Self
 
 
 class StoredRecord(Protocol):
@@ -40,14 +40,11 @@ class StoredRecord(Protocol):
         """Return the record of a value in the consensus store."""
 
 
-Record = TypeVar("Record", bound=StoredRecord)
-
-
 def encode_record(record: StoredRecord) -> dict[str, Any]:
     """Return a record with its revision, for JSON."""
     return {"revision": record.revision, "record": json.loads(record.to_bytes())}
 
 
-def decode_record(kind: type[Record], stored: Mapping[str, Any]) -> Record:
+def decode_record[Record: StoredRecord](kind: type[Record], stored: Mapping[str, Any]) -> Record:
     """Return the record that `encode_record` was given."""
     return kind.from_bytes(json.dumps(stored["record"]).encode(), stored["revision"])

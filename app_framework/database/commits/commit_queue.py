@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.concurrency.daemon_threads import DaemonTimer
 from app_framework._internal.concurrency.tenants import Tenant
@@ -24,7 +24,6 @@ from app_framework.database.model.changes import Commit
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor, Engine
 
-T = TypeVar("T")
 _logger = logging.getLogger("app_framework.database.commit_queue")
 
 GROUP_MAX = 64
@@ -56,7 +55,7 @@ class CommitQueue(QueryPool):
         self._idle_timer: DaemonTimer | None = None
         self._wakes_s = math.inf  # the time of that timer
 
-    def submit(
+    def submit[T](
         self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False, tenant: Tenant | None = None
     ) -> PendingResult[T]:
         """Put a job into the queue that shares no transaction."""
@@ -84,7 +83,9 @@ class CommitQueue(QueryPool):
         if self._idle_timer is not None:
             self._idle_timer.cancel()
 
-    def _enqueue(self, job: Callable[[Cursor], T], timeout_s: float, request: CommitRequest | None) -> PendingResult[T]:
+    def _enqueue[T](
+        self, job: Callable[[Cursor], T], timeout_s: float, request: CommitRequest | None
+    ) -> PendingResult[T]:
         pending: PendingResult[T] = PendingResult(timeout_s)
         pending.future = Future()
         pending.timed_out = CommitTimeoutError
@@ -152,7 +153,7 @@ class CommitQueue(QueryPool):
                 self._acknowledge(entry, commit)
         return True
 
-    def _run_own(self, job: Callable[[Cursor], T]) -> T:
+    def _run_own[T](self, job: Callable[[Cursor], T]) -> T:
         """Run a job that no single caller may interrupt."""
         return self._work(PendingResult(self._timeout_s), job, own_cursor=False)
 

@@ -12,7 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.tabular.quoting import names, quote
 from app_framework._internal.tabular.rows import Row, whole
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.schema import Reference, TableSchema
 
-Other = TypeVar("Other")
 FEW_CHANGES = 8
 """The most changes of a table that are applied one by one."""
 MERGED_MAX = 1_024
@@ -51,7 +50,7 @@ class _NewRow:
 
 
 @dataclass(frozen=True)
-class ChangeMerger(Generic[Other]):
+class ChangeMerger[Other]:
     """Applies the changes of a commit in an open transaction. It leaves changes of other kinds as they are."""
 
     cursor: Cursor

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence, Sized
 from dataclasses import replace
 from itertools import chain, islice
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from app_framework._internal.text.row_json import include_index
 from app_framework.database.commits.file_rows import FileRows
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.model.schema import TableSchema
 
-Other = TypeVar("Other")
 _FRAME_LIBRARIES = ("pandas", "polars", "pyarrow")
 """Their frames know their length without a query, and can be read twice."""
 
@@ -50,7 +49,7 @@ def check_small_inserts(
     return checked
 
 
-def apply_table_checks(
+def apply_table_checks[Other](
     cursor: Cursor, tables: Mapping[str, TableSchema], changes: Sequence[CheckedRows | Other]
 ) -> list[CheckedRows | Insert | Other]:
     """Return changes in which `CheckedRows` that fail a check of their table are inserts again, for `Staging`.

@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework.database.engine.query_pool import PendingResult, QueryPool
 from app_framework.errors import ServiceUnavailableError
@@ -18,13 +18,11 @@ if TYPE_CHECKING:
     from app_framework._internal.concurrency.tenants import Tenant
     from app_framework.database.engine.duckdb import Cursor
 
-T = TypeVar("T")
-
 
 class InlinePool(QueryPool):
     """Runs each job before `submit` returns, instead of in a thread."""
 
-    def submit(
+    def submit[T](
         self, job: Callable[[Cursor], T], timeout_s: float, *, own_cursor: bool = False, tenant: Tenant | None = None
     ) -> PendingResult[T]:
         """Run the job now.
@@ -49,7 +47,7 @@ class InlinePool(QueryPool):
         """Return infinity, because there is no limit."""
         return math.inf
 
-    def _done(self, job: Callable[[Cursor], T], *, own_cursor: bool) -> T:
+    def _done[T](self, job: Callable[[Cursor], T], *, own_cursor: bool) -> T:
         # A job may start another one while it uses its cursor, so each running job has a cursor of its own.
         idle = self._idle
         cursor = self._engine.cursor() if own_cursor or not idle else idle.pop()
@@ -74,7 +72,7 @@ class InlinePool(QueryPool):
         return idle
 
 
-class DoneResult(PendingResult[T]):
+class DoneResult[T](PendingResult[T]):
     """The result of a completed job, which needs no time, lock or thread."""
 
     def __init__(self, timeout_s: float) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import chain
 from json.encoder import encode_basestring
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from uuid import UUID
 
 from app_framework._internal.concurrency.tenants import CURRENT_TENANT
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from app_framework._internal.tabular.rows import Row
 
-Piece = TypeVar("Piece", bytes, str)
 
 FETCHED_AT_ONCE = 4_096
 """The number of rows that are converted to Python values at a time, which takes about five milliseconds."""
@@ -53,7 +52,7 @@ def check_size(size: int, limit: int | None) -> None:
         raise ResponseTooLargeError(limit)
 
 
-def limit_pieces(pieces: Iterable[Piece], limit: int | None) -> Iterator[bytes]:
+def limit_pieces[Piece: (bytes, str)](pieces: Iterable[Piece], limit: int | None) -> Iterator[bytes]:
     """Yield the bytes of an encoded result, until they exceed a limit."""
     size = 0
     for piece in pieces:

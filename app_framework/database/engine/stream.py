@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.daemon_threads import DaemonTimer
 from app_framework._internal.tabular.errors import DatabaseError, EngineError
@@ -21,7 +21,6 @@ from app_framework.errors import ServiceUnavailableError
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-T = TypeVar("T")
 TakeTurn = Callable[[Callable[[], object]], AbstractContextManager[None]]
 """Waits for a turn to compute rows. Its argument raises an error when they are no longer wanted."""
 
@@ -140,7 +139,7 @@ class RowStream:
             with self._lock:
                 self._end()
 
-    def _read(self, begin: Callable[[Cursor], Generator[T]]) -> Iterator[T]:
+    def _read[T](self, begin: Callable[[Cursor], Generator[T]]) -> Iterator[T]:
         try:
             with self._lock:
                 batches = self._batches = begin(self._open_cursor())
@@ -153,7 +152,7 @@ class RowStream:
         finally:
             self.close()
 
-    def _next(self, batches: Iterator[T]) -> T | None:
+    def _next[T](self, batches: Iterator[T]) -> T | None:
         self.active_s = time.monotonic()
         with self._take_turn(self._open_cursor) if self._take_turn else nullcontext(), self._lock:
             self._open_cursor()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from types import MappingProxyType
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.recent import RecentValues
@@ -29,7 +29,6 @@ from app_framework.database.versions.version import Branch, Ledger
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-T = TypeVar("T")
 WANTED_MAX = 10_000
 BRANCH_VIEWS_MAX = 64
 REPORTED_MAX = 16_384
@@ -93,7 +92,9 @@ class Snapshots:
         """Whether the last commit was so long ago that another one is unlikely."""
         return self._clock.monotonic_s() - self._published_s >= QUIET_S
 
-    def read(self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER) -> T:
+    def read[T](
+        self, cursor: Cursor, job: Callable[[DataView], T], version: int | None = None, branch: str = MASTER
+    ) -> T:
         """Run a job whose statements all see one version.
 
         Args:
@@ -127,7 +128,7 @@ class Snapshots:
         """Return whether `note_report` has got a version of a branch since the start, and not too long ago."""
         return bool(self._reported.get((branch, version)))
 
-    def read_changes(self, cursor: Cursor, job: Callable[[DataView], T], since: int) -> T:
+    def read_changes[T](self, cursor: Cursor, job: Callable[[DataView], T], since: int) -> T:
         """Run a job over the rows of master that were added or removed since a version.
 
         Args:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.database.errors import StaleTableError
 from app_framework.distribution.copies.messages import Read, keep_own_version
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from app_framework.olap.interfaces import CubeBatch, Queryable
     from app_framework.olap.query import CubeQuery
 
-T = TypeVar("T")
 _AWAITED = ("query", "query_in_bulk", "query_arrow", "query_stream", "drillthrough")
 
 
@@ -73,7 +72,7 @@ class CopiedCube(CubeProxy):
         """Return the branches of the serving node."""
         return self._choose_cube().list_branches()
 
-    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+    def run_from_thread[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in an event loop where it can reach the serving node."""
         return self._choose_cube().run_from_thread(work)
 

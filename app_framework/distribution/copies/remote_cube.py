@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from app_framework.database.versions.branches import MASTER
 from app_framework.distribution.copies.messages import Read, Request, read_cells, read_rows
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from app_framework.olap.execution.drillthrough import Drillthrough, RowSet
     from app_framework.olap.interfaces import Queryable
     from app_framework.security.cube_rules import ReadablePart
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, eq=False)
@@ -125,7 +123,7 @@ class RemoteCube:
         status = self.copies.find_serving_node()
         return status.versions.keys() - {MASTER} if status else ()
 
-    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+    def run_from_thread[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the event loop of the cluster, and block this thread until it ends."""
         return self.copies.cluster.run_from_thread(work)
 

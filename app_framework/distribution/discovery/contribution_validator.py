@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework.distribution.model.common_types import in_common_types
 from app_framework.distribution.model.published_model import PublishedModel
@@ -15,7 +15,6 @@ from app_framework.olap.query import member_json
 if TYPE_CHECKING:
     from app_framework.distribution.placement.routing import Placement
 
-T = TypeVar("T")
 DIFFERENCES_MAX = 10
 MEMBERS_SHOWN_MAX = 5
 DUPLICATE_MEMBER = "DUPLICATE_MEMBER"
@@ -212,7 +211,7 @@ class ContributionValidator:
         return Refusal(newcomer.id, self.query_cube, code, reason, action)
 
 
-def _find_differing_names(mine: Mapping[str, T], theirs: Mapping[str, T], left_out: Container[str]) -> list[str]:
+def _find_differing_names[T](mine: Mapping[str, T], theirs: Mapping[str, T], left_out: Container[str]) -> list[str]:
     """Return the names that do not have the same definition on both sides, except some."""
     return [name for name in {**mine, **theirs} if mine.get(name) != theirs.get(name) and name not in left_out]
 

@@ -13,7 +13,7 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.recent import RecentValues
@@ -90,7 +90,6 @@ SILENT = "it sends no heartbeat"
 DIGEST_BYTES_CACHED = 128 << 20
 COMPARISONS_CACHED = 1_000
 
-T = TypeVar("T")
 MakeModel = Callable[[Topology], "FederatedModel"]
 
 
@@ -688,7 +687,7 @@ def _record_announcement(announcement: Announcement) -> CubeRecord:
     )
 
 
-def _without(by_id: Mapping[str, T], ids: Collection[str]) -> dict[str, T]:
+def _without[T](by_id: Mapping[str, T], ids: Collection[str]) -> dict[str, T]:
     return {id_: value for id_, value in by_id.items() if id_ not in ids}
 
 

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, override
+from typing import TYPE_CHECKING, Any, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.concurrency.deadline import Deadline, find_deadline
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from app_framework.database.versions.receipt import Receipt
     from app_framework.distribution.log.cluster_log import ClusterLog, Membership
 
-T = TypeVar("T")
 CHANGES_MAX = 1_000
 """The most changes in one commit. An entry lists its steps in one value of the store."""
 WAIT_S = 1.0
@@ -68,7 +67,7 @@ class _Turn:
     find_timeout_s: Callable[[], float]  # returns the time until the deadline of its HTTP request
 
 
-class _LogResult(PendingResult[T]):
+class _LogResult[T](PendingResult[T]):
     """The result of work in the event loop of the node. `instead` serves a caller that blocks this loop."""
 
     def __init__(
@@ -320,7 +319,7 @@ class DatabaseAccess(CommitLog):
             await asyncio.sleep(WAIT_S)
         return self.log.joined.peers.list_appending([table])[:1] == [self.log.node]
 
-    def _submit(
+    def _submit[T](
         self, work: Callable[[_Turn], Awaitable[T]], instead: Callable[[], PendingResult[T]] | None = None
     ) -> PendingResult[T]:
         if len(self._waiting) > (capacity := self._database.limits.commit_queue_size):

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.feeding.table_feed import POSITION
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from app_framework.database import Database
     from app_framework.database.commits.replay import Replay
     from app_framework.database.engine.duckdb import Cursor
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +153,7 @@ class LocalCopy:
         # `database.commit-timeout` does not apply, because a node must get through every entry to follow the log.
         return await self._commits.run(commit, WORK_S)
 
-    async def try_changes(self, tables: Collection[str], work: Callable[[Replay], T]) -> T:
+    async def try_changes[T](self, tables: Collection[str], work: Callable[[Replay], T]) -> T:
         """Run a function in a transaction of the writer that is rolled back."""
         names = [self.tables[name].name for name in tables]
         writer = self.database.writer
@@ -201,7 +199,7 @@ class LocalCopy:
             state = replace(state, tables={**state.tables, name: position}, changed=changed)
         return state
 
-    async def _read(self, job: Callable[[Cursor], T]) -> T:
+    async def _read[T](self, job: Callable[[Cursor], T]) -> T:
         def read(cursor: Cursor) -> T:
             with cursor.snapshot():
                 return job(cursor)
@@ -209,7 +207,7 @@ class LocalCopy:
         return await self.database.submit_job(read, WORK_S).wait()
 
 
-def _read_position(cursor: Cursor, kind: type[T], source: str) -> T | None:
+def _read_position[T](cursor: Cursor, kind: type[T], source: str) -> T | None:
     receipts = Receipts(cursor).of(source)
     return read_json(kind, receipts[-1].digest, "the position in the log") if receipts else None
 

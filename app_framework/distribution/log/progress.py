@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, TypeVar, override
+from typing import TYPE_CHECKING, Any, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework.database.feeding.log_store import LogStore
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
     from app_framework.database.engine.query_pool import PendingResult
 
-T = TypeVar("T")
 LONG_S = 2.0
 """The time from which a request, a call of the store or a job has waited long."""
 
@@ -65,7 +64,7 @@ class JobQueue:
         """Whether a job has waited long, and not for another job of the log."""
         return not self._running and bool(self._waits.list_long())
 
-    async def run(self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> T:
+    async def run[T](self, job: Callable[[Cursor], T], timeout_s: float | None = None) -> T:
         """Return the result of a job."""
 
         def run(cursor: Cursor) -> T:
@@ -123,7 +122,7 @@ class WatchedStore(LogStore):
     def describe_copy(self, table: str) -> str:
         return self._store.describe_copy(table)
 
-    async def _watch(self, call: Awaitable[T]) -> T:
+    async def _watch[T](self, call: Awaitable[T]) -> T:
         with self._calls.waiting():
             try:
                 result = await call

@@ -9,14 +9,13 @@ import json
 from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from pydantic import AfterValidator, Field, TypeAdapter, ValidationError
 
 from app_framework._internal.tabular.datatype import DataType, UnknownTypeError
 from app_framework.distribution.errors import InvalidContributionError
 
-T = TypeVar("T")
 WHOLE_MAX = 2**63 - 1
 
 
@@ -35,7 +34,7 @@ TypeName = Annotated[str, AfterValidator(_type_sql)]
 """The name of a column type, as DuckDB writes it."""
 
 
-def read_json(kind: type[T], data: bytes | str, what: str) -> T:
+def read_json[T](kind: type[T], data: bytes | str, what: str) -> T:
     """Return the object of a class that a JSON text describes. Unknown fields are ignored: a newer node may send them.
 
     Raises:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
 from app_framework._internal.current_user import identify_user
 from app_framework._internal.tabular.row_problems import RowProblem
@@ -148,16 +148,13 @@ class WriteReply:
     versions: Mapping[str, int] = field(default_factory=dict)  # of a table with a log: by node, instead of `version`
 
 
-Message = TypeVar("Message", TableWrite, WriteReply)
-
-
-def write_message(message: Message) -> Iterator[bytes]:
+def write_message[Message: (TableWrite, WriteReply)](message: Message) -> Iterator[bytes]:
     """Yield a write or a reply in pieces."""
     yield write_json(list_sent_fields(message)) + b"\n"
     yield from (message.body[at : at + CHUNK_BYTES] for at in range(0, len(message.body), CHUNK_BYTES))
 
 
-def read_message(kind: type[Message], pieces: Iterable[bytes]) -> Message:
+def read_message[Message: (TableWrite, WriteReply)](kind: type[Message], pieces: Iterable[bytes]) -> Message:
     """Return a received write or reply.
 
     Raises:

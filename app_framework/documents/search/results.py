@@ -18,7 +18,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
-from typing import ParamSpec, TypeVar
 
 from app_framework._internal.text.json_text import quoted
 from app_framework.documents.errors import CursorExpiredError, DocumentQueryTimeoutError, TextIndexBehindError
@@ -32,8 +31,6 @@ from app_framework.documents.storage.database_file import CONFLICTED, PARTITION,
 from app_framework.documents.storage.document import metadata_text, time_text, with_metadata
 from app_framework.storage.errors import DatabaseFileError
 
-P = ParamSpec("P")
-T = TypeVar("T")
 PIECE_CHARS = 64 << 10
 QUERY_THREADS = ThreadPoolExecutor(8, thread_name_prefix="document-queries")
 """The threads for the queries of a node. Further queries wait, and their time limit counts."""
@@ -278,7 +275,7 @@ class DocumentAnswer:
         return int(self._connection.execute(sql, values).fetchone()[0])
 
 
-async def in_query_thread(read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_query_thread[**P, T](read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function that reads a file in one of the `QUERY_THREADS`."""
     return await asyncio.get_running_loop().run_in_executor(QUERY_THREADS, partial(read, *args, **kwargs))
 

@@ -6,13 +6,11 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework.documents.model.change_vector import ChangeVector
 from app_framework.documents.storage.database_file import Change, DatabaseFile
 from app_framework.storage.errors import DatabaseWriteError, TooManyWritesError
-
-T = TypeVar("T")
 
 JOBS_MAX = 1_024
 """The number of jobs in one transaction."""
@@ -42,7 +40,7 @@ class CommitQueue:
         self.failure: DatabaseWriteError | None = None
         """The reason why the disk did not accept the last transaction; None if it did."""
 
-    def run(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def run[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Run a function inside a transaction. The future has its result when it is on the disk.
 
         If the caller is cancelled while it waits, the change may still be written.

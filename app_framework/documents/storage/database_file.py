@@ -31,7 +31,7 @@ from dataclasses import dataclass, replace
 from functools import wraps
 from itertools import groupby, islice
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from app_framework._internal.files.damage import check_json_text, describe_corruption, find_loss, refuse_zeros
 from app_framework._internal.files.disk import with_free_space
@@ -218,7 +218,6 @@ class ChangedDocument:
 
 Item = ChangedDocument | Revision
 _Row = tuple[object, ...]
-_Method = TypeVar("_Method", bound=Callable[..., object])
 _Present = tuple[str, str, int, int, str]
 _ABSENT: _Present = ("", "", SINGLE, 0, "")
 
@@ -267,7 +266,7 @@ def _resolve_by_hand(collection: str) -> None:
     return None
 
 
-def _diagnose_damage(method: _Method) -> _Method:
+def _diagnose_damage[Method: Callable[..., object]](method: Method) -> Method:
     """Let a method of `DatabaseFile` report the damage that it runs into."""
 
     @wraps(method)
@@ -278,7 +277,7 @@ def _diagnose_damage(method: _Method) -> _Method:
             file.soundness.diagnose(error)
             raise
 
-    return cast("_Method", run)
+    return cast("Method", run)
 
 
 class DatabaseFile:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.store.interface import Entry
@@ -11,11 +11,8 @@ from app_framework.cluster.store.records import change_record
 from app_framework.documents.databases import DocumentDatabases
 from app_framework.documents.errors import DatabaseUnavailableError
 
-R = TypeVar("R")
-E = TypeVar("E")
 
-
-class DatabaseRecords(Generic[R]):
+class DatabaseRecords[R]:
     """Records of one type. The id of a database and a name follow the prefix in their keys.
 
     Args:
@@ -64,7 +61,7 @@ class DatabaseRecords(Generic[R]):
         (entry,) = await self._databases.store.read([self.key(database, name)])
         return self._parse(entry.value, entry.revision) if entry is not None else None
 
-    async def change(self, database: str, name: str, edit: Callable[[R | None], E]) -> E:
+    async def change[E](self, database: str, name: str, edit: Callable[[R | None], E]) -> E:
         """Change a record as it is now for the whole cluster, and return the new one.
 
         Args:

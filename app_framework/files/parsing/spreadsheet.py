@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from xml.etree.ElementTree import ParseError
 
 from app_framework.errors import near_matches
@@ -40,7 +40,6 @@ _NUMBERS = (int, float, timedelta)
 _MISSING = NULL_WORDS | ERROR_WORDS | {""}
 
 Cell = Any
-_Fact = TypeVar("_Fact")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,9 +84,9 @@ class Sheet:
                 advice = "Enter them as durations, such as 8:00 for eight hours"
                 yield FileDoubt("notation", reason, advice=advice, file=file, column=names[column], stops="measure")
 
-    def _list_cells(
-        self, cells: Mapping[tuple[int, int], _Fact], layout: CsvLayout, end: int
-    ) -> Iterator[tuple[int, str, _Fact]]:
+    def _list_cells[Fact](
+        self, cells: Mapping[tuple[int, int], Fact], layout: CsvLayout, end: int
+    ) -> Iterator[tuple[int, str, Fact]]:
         for (line, column), fact in sorted(cells.items()):
             row = self.row_at(line)
             is_row = row - self.top >= layout.first_row and line not in layout.left_out and not 0 < end <= line

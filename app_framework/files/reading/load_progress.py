@@ -6,13 +6,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from app_framework._internal.tabular.sessions import Session
 from app_framework._internal.text.progress import ProgressBar, is_shown
 from app_framework.files.source_file import SourceFile
-
-T = TypeVar("T")
 
 PREPARED, CHECKED = 0.35, 0.6
 """The shares of a load that are done when the files are taken apart, and when all values are checked."""
@@ -28,7 +25,7 @@ class LoadProgress:
     def __init__(self, bar: ProgressBar | None = None) -> None:
         self._bar = bar if is_shown() else None
 
-    def files(self, parts: Sequence[tuple[SourceFile, T]], folder: Path) -> Iterator[tuple[SourceFile, T]]:
+    def files[T](self, parts: Sequence[tuple[SourceFile, T]], folder: Path) -> Iterator[tuple[SourceFile, T]]:
         """Yield files while they are converted to files in a folder, whose size shows how far that has come."""
         sizes = [file.path.stat().st_size + 1 if self._bar else 1 for file, _ in parts]
         step = PREPARED / max(1, sum(sizes))

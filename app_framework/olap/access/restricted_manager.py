@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar, cast, override
+from typing import TYPE_CHECKING, Any, cast, override
 
 from app_framework.olap.access.column_guard import ColumnGuard
 from app_framework.olap.access.cube_proxies import BranchGuard, CheckChange, find_branch_refusal, hide_branches
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from app_framework.security.cube_rules import CubeRules, ReadablePart
     from app_framework.security.principal import Principal
 
-T = TypeVar("T")
 PartOf = Callable[[str], "ReadablePart | None"]
 """Returns the readable part of a cube, None if the cube does not exist for the user."""
 
@@ -84,7 +83,7 @@ class ReadableManager(Manager):
     async def exchange_model(self, change: Callable[[Modeler], tuple[list[Catalog], ModelChange]]) -> ModelChange:
         return await self._whole.exchange_model(change)
 
-    async def run_batch(
+    async def run_batch[T](
         self, run: Callable[[Manager, Sequence[CubeRequest]], Awaitable[list[T]]], requests: Sequence[CubeRequest]
     ) -> list[T]:
         """Check branches and columns here, because queries that share their work do not call their cube."""

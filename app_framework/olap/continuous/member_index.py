@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import CommitNews
     from app_framework.olap.access.changed_members import ChangedMembers
     from app_framework.olap.access.own_rows import OwnRows
-
-Q = TypeVar("Q", bound=Hashable)
 
 
 class _Shelf(NamedTuple):
@@ -34,7 +32,7 @@ class _Shelf(NamedTuple):
 _Places = tuple[tuple[_Shelf, frozenset[str]], ...]
 
 
-class MemberIndex(Generic[Q]):
+class MemberIndex[Q: Hashable]:
     """The queries of one cube that can read only the rows of some members. All calls come from one event loop."""
 
     def __init__(self) -> None:

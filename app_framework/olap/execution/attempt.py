@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.errors import ResultTooLargeError
@@ -12,8 +12,6 @@ from app_framework.olap.errors import is_uncorrectable
 
 if TYPE_CHECKING:
     from app_framework.olap.aggregates.aggregate import Aggregate
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -29,7 +27,7 @@ class Attempt:
     has_rewritten: bool = False  # set by the read
     lacked_memory: bool = False  # whether a rewritten statement ran out of memory, which puts the estimates in doubt
 
-    def run(self, read: Callable[[], T]) -> T:
+    def run[T](self, read: Callable[[], T]) -> T:
         """Retry a read with fewer shortcuts until it succeeds, or fails for another reason."""
         while True:
             try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from copy import copy
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework.errors import near_matches
 from app_framework.olap.cellset import CellColumn, CellSet
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
 FIELD = "captions"
 Captions = Mapping[str, str]
-C = TypeVar("C", CellColumn, "RowSetColumn")
 
 _FORMATS = ("text/csv", "application/vnd.openxmlformats")
 
@@ -62,7 +61,7 @@ def caption_rows(rows: RowSet, captions: Captions) -> RowSet:
     return rows
 
 
-def _rename_columns(columns: Sequence[C], captions: Captions) -> tuple[C, ...]:
+def _rename_columns[C: (CellColumn, RowSetColumn)](columns: Sequence[C], captions: Captions) -> tuple[C, ...]:
     names = [column.name for column in columns]
     for name in captions:
         if name not in names:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol
 
 from app_framework._internal.tabular.errors import EngineError
 from app_framework.database.engine.result_size import find_response_limit
@@ -45,16 +45,12 @@ if TYPE_CHECKING:
     from app_framework.olap.query import CubeQuery
 
 
-T = TypeVar("T")
-Rows_co = TypeVar("Rows_co", covariant=True)
-
-
-class Fetch(Protocol[Rows_co]):
+class Fetch[Rows](Protocol):
     """`Cursor.rows` or `Cursor.arrow`."""
 
     def __call__(
         self, sql: str, parameters: Sequence[object], rows_max: int | None, /, *, bytes_max: int | None
-    ) -> Rows_co:
+    ) -> Rows:
         """Run a statement with its values, and return its rows unless they are too many or too large."""
 
 
@@ -118,7 +114,7 @@ class CubeReader(ABC):
             version = self._find_read_version(view)
             yield PreparedStatement(version, plan, statement, tuple(run.statements) if run else (), caches)
 
-    def read(
+    def read[T](
         self, cursor: Cursor, plan: QueryPlan, query: CubeQuery, fetch: Fetch[T], *, bounded: bool = False
     ) -> Reading[T]:
         """Run a plan in a job, and fetch its rows."""
@@ -236,7 +232,7 @@ class CubeReader(ABC):
         if (wanted := query.min_version.get(node, 0)) > newest:
             raise ServiceUnavailableError(f"Node {node!r} does not have version {wanted} (`min-version`).")
 
-    def _read_version(self, cursor: Cursor, read: Callable[[DataView], T], query: CubeQuery) -> T:
+    def _read_version[T](self, cursor: Cursor, read: Callable[[DataView], T], query: CubeQuery) -> T:
         return self._database.read(cursor, read, self.find_requested(query), query.branch)
 
     def _start_stream(
@@ -300,7 +296,7 @@ class PreparedStatement:
 
 
 @dataclass(frozen=True, slots=True)
-class Reading(Generic[T]):
+class Reading[T]:
     """The result of a statement, and the data version that it read."""
 
     version: int

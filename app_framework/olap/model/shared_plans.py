@@ -11,7 +11,7 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from functools import cache
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from app_framework.olap.long_queries import is_long
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from app_framework.olap.planner.plan import QueryPlan
     from app_framework.olap.query import CubeQuery
 
-T = TypeVar("T")
 KEY_CHARS_MAX = 4_000
 """Nothing is remembered for a longer query."""
 
@@ -35,7 +34,7 @@ _CHOOSING_DATA = frozenset({"branch", "version", "min_version", "timeout", "unav
 _SCALARS = frozenset({type(None), str, bool, int, float, Decimal, date, UUID})
 
 
-def recall(
+def recall[T](
     find_model: Callable[[CubeQuery], CubeModel], query: CubeQuery, key: Hashable, derive: Callable[[], T | None]
 ) -> T | None:
     """Return a value that the model of a query remembers for it under a key; None if the caller has to derive it."""

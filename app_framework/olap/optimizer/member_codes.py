@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from itertools import count
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import literal, names, quote
 from app_framework.database.versions.changed_rows import ChangedRows
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import AggregateMeasure
     from app_framework.olap.model.dimension import Join, JoinTree, Level, Path
 
-K = TypeVar("K")
 
 TEXTS_MAX = 255
 """The most texts of a column with codes, which then take one byte."""
@@ -160,7 +159,7 @@ def write_codes(
     return tree, own | added
 
 
-def add_columns(tree: JoinTree, kind: str, columns: Mapping[K, tuple[Join, str]]) -> tuple[JoinTree, dict[K, str]]:
+def add_columns[K](tree: JoinTree, kind: str, columns: Mapping[K, tuple[Join, str]]) -> tuple[JoinTree, dict[K, str]]:
     """Return the tree whose joined tables have further columns, and the SQL that reads each of them.
 
     Args:

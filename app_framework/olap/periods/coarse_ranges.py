@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import date, datetime, time, timedelta
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from app_framework._internal.tabular.nanoseconds import FineTimestamp
 from app_framework._internal.text.relative_period import span_of
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Condition, Level
 
-T = TypeVar("T")
 _WALKS = Shift, Cumulative, DateShift, Closing
 _DAY = timedelta(1)
 _MICROSECOND = timedelta(microseconds=1)
@@ -81,7 +80,7 @@ class MemberLookup:
     days: Mapping[str, object] | None = None  # the filter for the days of a calendar; None for the members with rows
 
 
-LookingUp: TypeAlias = Generator[MemberLookup, "Sequence[Row] | None", T]
+type LookingUp[T] = Generator[MemberLookup, Sequence[Row] | None, T]
 """Yields lookups and receives their rows, or None if the user may not read them."""
 
 

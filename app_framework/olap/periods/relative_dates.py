@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from datetime import date, datetime, tzinfo
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from app_framework._internal.recent import RecentValues
 from app_framework._internal.text.relative_period import LATEST, RELATIVE, RelativePeriod, span_of
@@ -49,8 +49,7 @@ if TYPE_CHECKING:
     from app_framework.olap.model.cube_model import CubeModel, Measure
     from app_framework.olap.model.dimension import Level
 
-T = TypeVar("T")
-_Probing: TypeAlias = Generator[CubeQuery, "CellSet", T]
+type _Probing[T] = Generator[CubeQuery, CellSet, T]
 """Yields queries and receives their results, so that one function serves callers with and without an event loop."""
 
 PERIODS_MAX = 100

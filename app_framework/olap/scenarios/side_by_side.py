@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, S
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast, override
+from typing import TYPE_CHECKING, Any, cast, override
 
 from app_framework._internal.concurrency.background import loop_time_s
 from app_framework._internal.result_warnings import LOST, ResultWarning
@@ -51,7 +51,6 @@ if TYPE_CHECKING:
     from app_framework.database.commits.commit_listener import CommitListener
     from app_framework.security.cube_rules import ReadablePart
 
-T = TypeVar("T")
 ATTEMPTS_MAX = 10
 ANNOUNCEMENT_S = 0.05
 """The backoff before another attempt, in which a query cube can learn of the newer version."""
@@ -224,7 +223,7 @@ class SideBySide(Queryable):
         return False
 
     @override
-    def run_from_thread(self, work: Coroutine[Any, Any, T]) -> T:
+    def run_from_thread[T](self, work: Coroutine[Any, Any, T]) -> T:
         return self.cube.run_from_thread(work)
 
     @override
@@ -306,7 +305,7 @@ class SideBySide(Queryable):
             " often, or raise `database.versions.keep`."
         )
 
-    async def _ask(
+    async def _ask[T](
         self, ask: Callable[[CubeQuery], Awaitable[T]], query: CubeQuery, deadline_s: float, part: CubeQuery
     ) -> T:
         """Run the query of one branch in the time that is left."""

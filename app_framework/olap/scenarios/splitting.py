@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from app_framework._internal.result_warnings import merge_warnings
 from app_framework.database.versions.branches import MASTER
@@ -14,7 +13,6 @@ from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.query import AtPath, Between, Contains, CubeQuery, Filter, In, NotIn, StartsWith, Top
 from app_framework.olap.scenarios.level import BRANCH_LEVEL
 
-T = TypeVar("T")
 FILTER_FIELD = f"where.{BRANCH_LEVEL}"
 
 
@@ -119,7 +117,7 @@ def stack_answers(query: CubeQuery, answers: Mapping[str, CellSet], template: Ce
     return stacked
 
 
-def _drop_repeats(values: Sequence[T]) -> list[T]:
+def _drop_repeats[T](values: Sequence[T]) -> list[T]:
     return [value for at, value in enumerate(values) if value not in values[:at]]
 
 

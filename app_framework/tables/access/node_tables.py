@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework._internal.concurrency.deadline import refuse_after_deadline, share_timeout
 from app_framework._internal.text.json_text import parse
@@ -25,7 +25,6 @@ from app_framework.tables.keyed_tables import KeyedTables
 from app_framework.tables.operations import shown
 from app_framework.tables.summary import summary_of
 
-T = TypeVar("T")
 _parse_floats = json.JSONDecoder(parse_float=exact_number).decode
 
 
@@ -49,7 +48,7 @@ class NodeTableAccess(TableAccess):
         """The event loop of the node."""
         return self._loop
 
-    async def run_in_loop(self, work: Work[T]) -> T:
+    async def run_in_loop[T](self, work: Work[T]) -> T:
         """Run a coroutine in the event loop, under the deadline of the caller."""
         with share_timeout():
             return await super().run_in_loop(work)
