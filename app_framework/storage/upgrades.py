@@ -32,3 +32,15 @@ def make_shrinkable(connection: sqlite3.Connection) -> None:
     if connection.execute("PRAGMA auto_vacuum").fetchone() == (0,) and count_unused_pages(connection, share=2):
         with suppress(sqlite3.Error):  # the disk is too full; the next start tries again
             connection.executescript(f"{SHRINKABLE}; VACUUM")
+
+
+def add_expiring(connection: sqlite3.Connection, schema: str) -> None:
+    """Add the list of entries that expire to the file of a keyed table that was made before there was one."""
+    if connection.execute("SELECT 1 FROM sqlite_master WHERE name='expiring'").fetchone():
+        return
+    connection.executescript(f"BEGIN;{schema}")
+    connection.execute(
+        "INSERT INTO expiring SELECT partition, key, sequence, json_extract(value, '$.expires') FROM rows "
+        "WHERE value LIKE '%\"expires\":%' AND json_extract(value, '$.expires') IS NOT NULL"
+    )
+    connection.execute("COMMIT")

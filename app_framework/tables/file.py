@@ -24,7 +24,7 @@ from app_framework.storage.file_sentinel import FileSentinel, new_text
 from app_framework.storage.free_space import SHORT_LOG, release_space
 from app_framework.storage.soundness import Soundness
 from app_framework.storage.sqlite_files import connect, create_file
-from app_framework.storage.upgrades import make_shrinkable
+from app_framework.storage.upgrades import add_expiring, make_shrinkable
 from app_framework.tables.log import RECENT_MAX, SCHEMA, ChangeLog
 from app_framework.tables.operations import REQUEST_PREFIX, EntryRow
 from app_framework.tables.partition import PartitionRecord, PartitionState, Row
@@ -81,7 +81,8 @@ class TableFile:
             self.soundness.check_before_use()
         else:
             quarantine(path, path.parent)  # a new file must not get the log of a lost one
-            create_file(path, _SCHEMA, {"format": str(FORMAT), "id": secrets.token_hex(8)}, is_durable=True)
+            first = {"format": str(FORMAT), "id": secrets.token_hex(8)}
+            create_file(path, _SCHEMA + _EXPIRING, first, is_durable=True)
         try:
             with ExitStack() as opened:
                 self._writer = opened.enter_context(closing(self._connect()))
@@ -91,7 +92,7 @@ class TableFile:
                     raise DatabaseFileError(str(path), reason)
                 self._writer.execute(SHORT_LOG)
                 make_shrinkable(self._writer)
-                self._begin_expiring()
+                add_expiring(self._writer, _EXPIRING)
                 self._writer.executescript(f"BEGIN;{SCHEMA};COMMIT")
                 self.log = ChangeLog(self._writer, recent_max=recent_max)
                 self.states()  # damage in them is found before there are replicas
@@ -148,17 +149,6 @@ class TableFile:
                 self.save(number, state.restored(record))
         self.is_restored = False
         self.renew_sentinel("")
-
-    def _begin_expiring(self) -> None:
-        """Add the list of entries that expire to a file that was made before there was one."""
-        if self._writer.execute("SELECT 1 FROM sqlite_master WHERE name='expiring'").fetchone():
-            return
-        self._writer.executescript(f"BEGIN;{_EXPIRING}")
-        self._writer.execute(
-            "INSERT INTO expiring SELECT partition, key, sequence, json_extract(value, '$.expires') FROM rows "
-            "WHERE value LIKE '%\"expires\":%' AND json_extract(value, '$.expires') IS NOT NULL"
-        )
-        self._writer.execute("COMMIT")
 
     @contextmanager
     def transaction(self) -> Iterator[None]:

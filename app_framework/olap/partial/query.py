@@ -33,7 +33,7 @@ from app_framework.olap.query import Filter, FilterShapeError, In, count_values,
 
 ANY = "any"
 RULE = "#rule"
-"""The name of the alternatives that are the user's rule. Nodes of 0.10 take them for an ordinary filter."""
+"""The name of the alternatives that are the user's rule."""
 ALL_MEMBERS = "#members"
 """The name of the restriction that asks for members without rows, too. Nodes that do not know it refuse the query."""
 NODE_NAMES = "#nodes "
