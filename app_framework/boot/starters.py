@@ -10,17 +10,17 @@ import importlib.metadata
 import os
 import re
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from pkgutil import resolve_name
 
-from app_framework._internal.installation import ENTRY_POINT_GROUP, FRAMEWORK, install_command
+from app_framework._internal.installation import ENTRY_POINT_GROUP, install_command
 from app_framework._internal.recent import RecentValues
 from app_framework.boot.decorators import AutoConfigurationMarker, marker_of
 from app_framework.errors import FrameworkError
 
-_SEPARATOR = re.compile(r"[-_.]+")
+_NAMES_FRAMEWORK = re.compile(r"app[-_.]+framework(?![\w.-])", re.IGNORECASE)
 
 _FEATURES = frozenset(
     {
@@ -113,7 +113,7 @@ def discover_starters(distributions: Iterable[importlib.metadata.Distribution] |
     """
     announced = _collect_announcements(importlib.metadata.distributions() if distributions is None else distributions)
     starters = [starter for starter, _ in announced]
-    problems = _find_incompatible(starters)
+    problems = list(_find_incompatible(starters))
     loaded = {entry.name: _load(entry, owners, problems) for entry, owners in _group_by_id(announced, problems)}
     if problems:
         raise StarterError(problems)
@@ -214,35 +214,36 @@ def _read_announcement(distribution: importlib.metadata.Distribution) -> tuple[_
 
 
 def _find_framework_requirement(requirements: Iterable[str]) -> str:
-    """Return the range of framework versions that a starter requires, without extras."""
+    """Return the range of framework versions that a starter requires, or the whole requirement if it is invalid."""
     from packaging.requirements import Requirement
 
-    for text in requirements:
-        if _SEPARATOR.sub("-", text).lower().startswith(FRAMEWORK):  # others need not be valid, and parsing takes time
+    for text in filter(_NAMES_FRAMEWORK.match, requirements):  # others need not be valid, and parsing takes time
+        try:
             requirement = Requirement(text)
-            if requirement.marker is not None and not requirement.marker.evaluate({"extra": ""}):
-                continue
-            if requirement.specifier and _SEPARATOR.sub("-", requirement.name).lower() == FRAMEWORK:
-                return ",".join(sorted(map(str, requirement.specifier), reverse=True))  # the lower bound first
+            applies = requirement.marker is None or requirement.marker.evaluate({"extra": ""})
+        except ValueError:
+            return text
+        if applies and requirement.specifier:
+            return ",".join(sorted(map(str, requirement.specifier), reverse=True))  # the lower bound first
     return ""
 
 
-def _find_incompatible(starters: Iterable[Starter]) -> list[StarterProblem]:
-    from packaging.specifiers import SpecifierSet
+def _find_incompatible(starters: Iterable[Starter]) -> Iterator[StarterProblem]:
+    from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
     from app_framework import __version__ as installed
 
-    return [
-        StarterProblem(
-            starter.distribution,
-            starter.version,
-            f"it was built for app-framework {starter.requires}, but {installed} is installed",
-            f"Install a version of {starter.distribution} for app-framework {installed}: "
-            f"{install_command(starter.distribution, '--upgrade')}",
-        )
-        for starter in starters
-        if not SpecifierSet(starter.requires).contains(installed, prereleases=True)
-    ]
+    for starter in starters:
+        name = starter.distribution
+        try:
+            if SpecifierSet(starter.requires).contains(installed, prereleases=True):
+                continue
+            message = f"it was built for app-framework {starter.requires}, but {installed} is installed"
+            remedy = f"Install a version of {name} for app-framework {installed}: {install_command(name, '--upgrade')}"
+        except InvalidSpecifier:
+            message = f"its requirement {starter.requires!r} is not valid"
+            remedy = f"Report it to the author of {name}, or pip uninstall {name}."
+        yield StarterProblem(name, starter.version, message, remedy)
 
 
 def _group_by_id(

@@ -205,8 +205,12 @@ def library_findings(own: Iterable[Distribution]) -> Iterator[Finding]:
     by_name = {normalized(distribution): distribution for distribution in own}
     wanted: dict[str, tuple[Requirement, list[str]]] = {}
     for name, distribution in by_name.items():
-        for requirement in _list_requirements(distribution, "", by_name.get(FRAMEWORK)):
-            wanted.setdefault(str(requirement), (requirement, []))[1].append(name)
+        try:
+            for requirement in _list_requirements(distribution, "", by_name.get(FRAMEWORK)):
+                wanted.setdefault(str(requirement), (requirement, []))[1].append(name)
+        except ValueError as error:
+            remedy = f"Report it to the author of {name}, or pip uninstall {name}."
+            yield fail("library", f"{name} has an invalid requirement: {error}", remedy)
     modules = _map_modules()
     fine: dict[str, str] = {}
     for text, (requirement, needed_by) in wanted.items():

@@ -62,6 +62,25 @@ def test_a_starter_for_an_earlier_minor_version_is_refused(site) -> None:
         site.discover()
 
 
+@pytest.mark.parametrize(
+    "requirement", ["app-framework>=0.12.*", "App_Framework[web] ^0.12", 'app-framework>=0.12; os_name ~= "posix"']
+)
+def test_a_starter_with_an_invalid_range_of_versions_is_named(site, requirement) -> None:
+    site.module("acme_starter", ACME)
+    site.install("acme-starter", "acme = acme_starter:AcmeAutoConfiguration", requires=requirement)
+    with pytest.raises(StarterError) as raised:
+        site.discover()
+    analysis = starter_failure(raised.value)
+    assert analysis.description == f"starter acme-starter 1.0: its requirement {requirement!r} is not valid"
+    assert "pip uninstall acme-starter" in analysis.action
+
+
+def test_an_invalid_range_of_another_distribution_does_not_stop_the_start(site) -> None:
+    site.module("acme_starter", ACME)
+    site.install("acme-starter", "acme = acme_starter:AcmeAutoConfiguration", requires="app-framework-extras>=1.*")
+    assert [starter.distribution for starter in site.discover().starters] == ["acme-starter"]
+
+
 @auto_configuration(after=["beta", "not-installed"])
 class AlphaAutoConfiguration:
     """Wants to come after beta."""

@@ -148,6 +148,13 @@ def test_a_library_that_is_missing_or_too_old_is_named(tmp_path: Path, requireme
 
 
 @pytest.mark.slow
+def test_a_starter_with_an_invalid_requirement_is_named(tmp_path: Path) -> None:
+    found = only(library_findings([distribution(tmp_path, "acme-starter", requires=["app-framework>=0.12.*"])]))
+    assert found.level is Severity.FAIL
+    assert found.message.startswith("acme-starter has an invalid requirement: ")
+
+
+@pytest.mark.slow
 def test_an_extra_of_the_framework_is_followed(tmp_path: Path) -> None:
     """A starter needs `app-framework[nats]`, and that needs a library."""
     starter = distribution(tmp_path, "app-framework-starter-nats", requires=["app-framework[nats]>=0.1"])
