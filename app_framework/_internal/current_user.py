@@ -14,10 +14,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum
 from hashlib import sha256
-from typing import Any, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any
 
 
 class NoUser(Enum):
@@ -65,7 +62,7 @@ def acting_as(user: object) -> Iterator[None]:
         CURRENT_USER.set(outer)  # `reset` would fail when the garbage collector closes a coroutine
 
 
-def as_application(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+def as_application[**P, T](function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Decorate a coroutine function that does the application's own work, whoever calls it."""
 
     @functools.wraps(function)

@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework._internal.error_codes import CODES
-
-Text = TypeVar("Text", str, str | None)
 
 FACTS = (
     *("node", "members", "missing", "written", "failed", "unknown", "retryable", "epoch", "leader"),
@@ -80,7 +78,7 @@ def read_error_entry(part: object, code: str) -> ErrorEntry:
     )
 
 
-def _clip_text(text: Text, most: int) -> Text:
+def _clip_text[Text: (str, str | None)](text: Text, most: int) -> Text:
     return f"{text[:most]}…" if text is not None and len(text) > most else text
 
 

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
 
 from cachetools import Cache, LRUCache
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class RecentValues(Generic[K, V]):
+class RecentValues[K: Hashable, V]:
     """Keeps the `size` values that were used last. Several threads may use it.
 
     With `weigh`, a value takes as many places as it returns, such as its number of bytes. One that is too large is

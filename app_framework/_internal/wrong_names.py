@@ -10,9 +10,7 @@ import opcode
 import sys
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any, NoReturn, TypeVar, cast
-
-F = TypeVar("F", bound=Callable[..., Any])
+from typing import Any, NoReturn, cast
 
 _ROOT = "app_framework"
 _NAMES = ("boot", "web", "sql", "messaging", "security", "testing", "client", "olap", "database", "documents")
@@ -53,7 +51,7 @@ def refuse_attribute(owner: object, name: str) -> NoReturn:
     raise AttributeError(missing, name=name, obj=owner)
 
 
-def explain_arguments(function: F) -> F:
+def explain_arguments[F: Callable[..., Any]](function: F) -> F:
     """Make a function list the arguments that it takes when it gets one that it does not."""
 
     @functools.wraps(function)

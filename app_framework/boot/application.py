@@ -22,7 +22,7 @@ from logging import getLogger
 from pathlib import Path
 from pkgutil import resolve_name
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from app_framework._internal.files.disk import hold_data_folder, is_full, temporary_files
 from app_framework._internal.system.event_loops import create_runner, is_uvloop
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     from app_framework.boot.units.blocking import OpenApplication
     from app_framework.boot.units.caller import UnitCaller
 
-T = TypeVar("T")
 _logger = getLogger("app_framework.application")
 
 
@@ -146,9 +145,9 @@ class Application:
         return OpenApplication(self.context(arguments, **options).options)
 
     @overload
-    def unit(self, function: Callable[..., Awaitable[T]], /) -> Callable[..., T]: ...
+    def unit[T](self, function: Callable[..., Awaitable[T]], /) -> Callable[..., T]: ...
     @overload
-    def unit(self, function: Callable[..., T], /) -> Callable[..., T]: ...
+    def unit[T](self, function: Callable[..., T], /) -> Callable[..., T]: ...
     def unit(self, function: Callable[..., Any], /) -> Callable[..., Any]:
         """Make each call of a function a unit of work, such as a Celery task or a command.
 

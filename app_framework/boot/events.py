@@ -5,13 +5,11 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from app_framework._internal.wrong_names import refuse_attribute
 from app_framework.boot.autowiring.methods import read_event_type
 from app_framework.boot.decorators import ListenerMarker, marked_attributes
-
-E = TypeVar("E")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +55,7 @@ class Events:
     def __init__(self) -> None:
         self.listeners: list[tuple[type, Callable[[Any], object]]] = []
 
-    def listen(self, kind: type[E], listener: Callable[[E], Awaitable[None] | None]) -> None:
+    def listen[E](self, kind: type[E], listener: Callable[[E], Awaitable[None] | None]) -> None:
         """Call `listener` with every event of a type or its subtypes."""
         self.listeners.append((kind, listener))
 

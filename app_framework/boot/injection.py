@@ -5,9 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
-T = TypeVar("T")
 Scope = Literal["application", "request"]
 
 
@@ -32,7 +31,7 @@ def is_autowired(hint: Any) -> bool:
     return any(isinstance(getattr(marker, "dependency", marker), AutowiredMarker) for marker in markers)
 
 
-class Lazy(Generic[T]):
+class Lazy[T]:
     """A component that is looked up when it is first used. This also allows components to need each other.
 
     >>> Lazy(lambda: 42).get()

@@ -7,7 +7,7 @@ import contextlib
 import inspect
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.factories import by_keywords
@@ -19,8 +19,6 @@ from app_framework.boot.graph.assembly import Requirement, method_requirements
 from app_framework.boot.graph.definition import Definition
 from app_framework.boot.graph.wiring import Binding
 from app_framework.boot.request_scope import listening_scope
-
-T = TypeVar("T")
 
 
 class Binder(Protocol):
@@ -37,7 +35,7 @@ class MarkedMethods:
         self._state = state
         self._bind = bind
 
-    def find(self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
+    def find[T](self, kind: type[T]) -> list[tuple[str, T, Callable[[], Any]]]:
         """Return ``component.method``, the marker and the method for all methods that have a marker of this kind.
 
         Parameters of the methods that receive components are already set.

@@ -12,7 +12,7 @@ from decimal import Decimal
 from functools import cached_property, lru_cache, partial
 from html import escape
 from itertools import product
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 from uuid import UUID
 
 from app_framework._internal.result_warnings import DOCUMENTS, has_faults
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from app_framework.client.charts import ChartKind
 
 Row = tuple[Any, ...]
-T = TypeVar("T")
 
 SHOWN_MAX = 20
 GROUPING = "grouping"
@@ -170,7 +169,7 @@ class Rows(JsonAnswer, Sequence[Row]):
         names = [column.name for column in self.columns]
         return [dict(zip(names, row, strict=True)) for row in self.rows]
 
-    def to_objects(self, kind: Callable[..., T]) -> list[T]:
+    def to_objects[T](self, kind: Callable[..., T]) -> list[T]:
         """Return each row as an object whose fields have the names of the columns. Dates and times are not text here.
 
         Args:

@@ -6,7 +6,7 @@ import json
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import wraps
 from inspect import Parameter, iscoroutinefunction, signature
-from typing import TYPE_CHECKING, Any, Concatenate, Literal, ParamSpec, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, Concatenate, Literal, Unpack, cast
 
 from app_framework._internal.text.row_json import list_rows
 from app_framework.client.access.cubes import ARROW, XLSX, CubeAccess
@@ -34,9 +34,6 @@ from app_framework.errors import UserError
 
 if TYPE_CHECKING:
     import pyarrow
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class AsyncCubes:
@@ -84,7 +81,7 @@ class AsyncCubes:
         return f"<AsyncCubes of {self._access.place}>"
 
 
-def with_parameters_of(
+def with_parameters_of[**P, T](
     arguments: Callable[Concatenate[Any, P], Document],
 ) -> Callable[[Callable[[Any, Document], T]], Callable[Concatenate[Any, P], T]]:
     """Give a method that takes a document the parameters of the function that makes the document of them."""

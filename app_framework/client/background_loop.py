@@ -6,11 +6,10 @@ import asyncio
 import os
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework.client.documents.errors import SessionError
 
-T = TypeVar("T")
 Run = Callable[[Coroutine[Any, Any, Any]], Any]
 """Runs a coroutine for an ordinary function, and returns its result."""
 
@@ -38,12 +37,12 @@ class BackgroundLoop:
         """Return whether an event loop is its own. This starts no thread."""
         return loop is self._loop
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine, and return its result."""
         return run_in(self.loop, work)
 
 
-def run_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+def run_in[T](loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine in the event loop of another thread, and return its result.
 
     The caller may have an event loop of its own, as the cells of a notebook do.
@@ -82,7 +81,7 @@ def run_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
         raise
 
 
-def iterate(run: Run, opened: Callable[[], AsyncIterator[T]]) -> Generator[T]:
+def iterate[T](run: Run, opened: Callable[[], AsyncIterator[T]]) -> Generator[T]:
     """Yield the values of an asynchronous generator in an ordinary function.
 
     Args:
@@ -111,7 +110,7 @@ async def _close(generator: Any) -> None:
     await generator.aclose()
 
 
-async def in_thread(values: Iterable[T]) -> AsyncGenerator[T]:
+async def in_thread[T](values: Iterable[T]) -> AsyncGenerator[T]:
     """Yield the values of an ordinary iterable, which may take long, and keep the event loop free."""
     remaining = iter(values)
     while (value := await asyncio.to_thread(next, remaining, None)) is not None:

@@ -7,19 +7,17 @@ import logging
 import random
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import TypeVar
 
 from app_framework._internal.backoff import backoff_delay
 from app_framework.errors import ServiceUnavailableError
 
 _logger = logging.getLogger(__name__)
-T = TypeVar("T")
 
 RETRY_S, RETRY_MAX_S = 0.2, 5.0
 """The time after which a lost stream is opened again: the first time, and the longest."""
 
 
-async def continued(
+async def continued[T](
     name: str,
     opened: Callable[[], AsyncGenerator[T]],
     tolerated_errors: type[Exception] | tuple[()] = (),

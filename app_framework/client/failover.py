@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
-from typing import Any, Self, TypeAlias, TypeVar
+from typing import Any, Self, TypeAlias
 
 import httpx
 
@@ -29,8 +29,6 @@ from app_framework.client.address import Credentials, header_of, is_same_node, m
 from app_framework.client.errors import AnswerLostError, ProblemError, UnreachableError, problem_error
 from app_framework.client.node_choice import NodeChoice, ReadBalance, is_for_another_node, may_be_done
 from app_framework.client.topology import NodeTopology, TopologyCache
-
-T = TypeVar("T")
 
 TOPOLOGY_AGE_S_MAX = 60.0
 REFRESH_S = 2.0
@@ -219,7 +217,7 @@ class FailoverClient:
                 self._choice = self._choice.failed(url, now_s=loop_time_s())
                 raise AnswerLostError(f"{request.method} {response.request.url}", reason_of(error)) from None
 
-    async def try_nodes(
+    async def try_nodes[T](
         self,
         request: Request,
         work: Callable[[Attempt], Awaitable[T]],

@@ -6,9 +6,6 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
-from typing import TypeVar
-
-T = TypeVar("T")
 
 JOIN_TIMEOUT_S = 5.0
 TIDY_TIMEOUT_S = 3.0
@@ -28,7 +25,7 @@ class ThreadLoop:
         self._running = loop, thread
         thread.start()
 
-    async def call(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run a coroutine in the thread and wait for it. Cancelling the wait cancels the coroutine."""
 
         async def there() -> T:
@@ -73,7 +70,7 @@ class CallerLoop:
     def start(self) -> None:
         """Do nothing."""
 
-    async def call(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run a coroutine in the caller's loop."""
         return await work()
 

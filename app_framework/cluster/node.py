@@ -6,7 +6,7 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar, override
+from typing import TYPE_CHECKING, Any, override
 
 from app_framework._internal.concurrency.context_variables import keep_context
 from app_framework._internal.features import ClusterFeatures, Feature
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from app_framework.cluster.store.follower import StoreFollower
     from app_framework.cluster.store.interface import ConsensusStore, Entry
 
-T = TypeVar("T")
 MAJORITY_CHECK_S = 0.5
 COPY_S = 3.0
 """The time that a node which has just found its leader gets to read the metadata."""
@@ -137,7 +136,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
         session = self._agent.session if self._agent is not None else None
         return session.registry_store.follower if session is not None else None
 
-    async def with_store(self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
+    async def with_store[T](self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
         """Run a function with the consensus store of the node's cluster, on the loop of the membership service.
 
         A read ends when the node notices that the majority is gone. Only the store knows what became of a write.
@@ -304,7 +303,7 @@ class ClusterNode(ClusterService, ClusterFeatures):
     def status(self) -> Mapping[str, Any]:
         return self.agent.status()
 
-    async def _call(self, work: Callable[[ClusterAgent], Awaitable[T]]) -> T:
+    async def _call[T](self, work: Callable[[ClusterAgent], Awaitable[T]]) -> T:
         agent = self.agent
         return await self._loop.call(lambda: work(agent))
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar, override
+from typing import TYPE_CHECKING, override
 
 from app_framework.cluster.errors import NoQuorumError, StoreMovedError, UnknownOutcomeError
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry, FollowedStore
@@ -22,7 +22,6 @@ from app_framework.errors import ServiceUnavailableError
 if TYPE_CHECKING:
     from app_framework.cluster.node import ClusterNode
 
-T = TypeVar("T")
 
 RETRY_DELAY_S = 0.1
 MOVE_S = 5.0
@@ -100,7 +99,7 @@ class NodeConsensusStore(FollowedStore):
 
         return await self._with(written, is_read=False)
 
-    async def _with(self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
+    async def _with[T](self, work: Callable[[ConsensusStore], Awaitable[T]], *, is_read: bool = True) -> T:
         """Run a function with the present store, again if the store has moved or its servers choose a leader.
 
         Writes have an id, by which the store recognises one that was done although its response was lost.

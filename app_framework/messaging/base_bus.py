@@ -12,15 +12,13 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from app_framework._internal.concurrency.context_variables import keep_context
 from app_framework.messaging import defaults
 from app_framework.messaging.bus import Bus, BusEvent, EventKind, Handler, Message, Subscription
 from app_framework.messaging.errors import DeadlineExceededError, DisconnectedError, PayloadTooLargeError
 from app_framework.messaging.subject import check_pattern, check_queue, check_subject, headers_size
-
-S = TypeVar("S", bound=Subscription)
 
 NO_RESPONDERS: Mapping[str, str] = {"Status": "503"}
 LAST_FLUSH_S = 1.0
@@ -29,7 +27,7 @@ PENDING_BYTES_MAX = 256 << 20
 """The maximum size of waiting messages per subscription. Further ones are dropped with a `slow-consumer` event."""
 
 
-class BaseBus(Bus, Generic[S]):
+class BaseBus[S: Subscription](Bus):
     """Checks, inboxes, events and draining of a bus. A subclass keeps `_subscriptions` and `_closed` current."""
 
     def __init__(self, name: str) -> None:

@@ -5,16 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from app_framework.messaging.bus import NO_HEADERS
 from app_framework.messaging.errors import MessengerError
 from app_framework.messaging.messenger import Messenger
 
-Sender = TypeVar("Sender", bound=Hashable)
 
-
-class Beacon(Generic[Sender]):
+class Beacon[Sender: Hashable]:
     """Sends announcements regularly, notes when those of others arrive, and says who is silent.
 
     A pause of this process is no silence of others: their announcements wait to be received. So `run`, `hear` or

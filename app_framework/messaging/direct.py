@@ -18,7 +18,7 @@ from contextlib import suppress
 from contextvars import Context, copy_context
 from dataclasses import KW_ONLY, dataclass, field
 from hmac import compare_digest
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework._internal.system.event_loops import check_open
 from app_framework.errors import FrameworkError, UserError
@@ -32,7 +32,6 @@ TOKEN_BYTES = 32
 
 __all__ = ["BadTicketError", "DirectStreams", "TooManyTicketsError", "download_directly"]
 
-T = TypeVar("T")
 logger = logging.getLogger(__name__)
 
 MAGIC = b"AFD1"
@@ -317,7 +316,7 @@ class _TimeLimits:
         self._idle_s = idle_s
         self._deadline_s = asyncio.get_running_loop().time() + timeout_s
 
-    async def within(self, step: Awaitable[T]) -> T:
+    async def within[T](self, step: Awaitable[T]) -> T:
         """Return the result of a step. A timeout becomes the error for the limit that was exceeded."""
         until_s = min(asyncio.get_running_loop().time() + self._idle_s, self._deadline_s)
         try:

@@ -11,7 +11,7 @@ from collections.abc import Coroutine, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, TypeVar
+from typing import Any
 
 from starlette.middleware import Middleware
 
@@ -38,8 +38,6 @@ from app_framework.studio.cube_review import CubeReview
 from app_framework.studio.cube_warnings import CubeWarnings
 from app_framework.studio.opened_model import OpenedModel
 from app_framework.web.route_sets import Routes
-
-T = TypeVar("T")
 
 
 class NotebookNode:
@@ -106,7 +104,7 @@ class NotebookNode:
         assert table.source is not None
         return tuple(map(os.path.normpath, table.source.files))
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the node, and return its result. Ctrl+C ends only the wait, so nothing is half done."""
 
         async def finish() -> T:

@@ -12,14 +12,12 @@ from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlalchemy.pool import PoolProxiedConnection
 
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE, Deadline
 from app_framework.boot.deferred_calls import IS_AFTER_COMMIT
-
-T = TypeVar("T")
 
 ANCESTORS_MAX = 8
 """The most tasks and threads that are remembered of those that have started each other."""
@@ -83,7 +81,7 @@ def hand_to_route(connection: PoolProxiedConnection) -> None:
         borrower.is_in_route = True
 
 
-def start_for_caller(work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+def start_for_caller[T](work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
     """Start a task that the caller waits for. Its connections count as those of the caller."""
     task = asyncio.create_task(work, name=name)
     if (caller := _find_task()) is not None:

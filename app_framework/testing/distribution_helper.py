@@ -26,7 +26,7 @@ from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from random import Random
-from typing import TYPE_CHECKING, Any, NoReturn, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NoReturn, Self, cast
 
 from app_framework._internal.text.durations import parse_duration
 from app_framework.boot import Application
@@ -63,7 +63,6 @@ if TYPE_CHECKING:  # methods import what cubes need, because that takes longer t
     from app_framework.testing.nodes.distribution_nodes import Asked, DataNode, QueryNode
     from app_framework.testing.streams.stream import StreamServer, StreamTester
 
-T = TypeVar("T")
 SETTLE_TIMEOUT_S = 60.0
 SETTLE_STEP_S = 0.05
 _WAYS = (
@@ -424,7 +423,7 @@ class DistributionTestHelper(NetworkFaults):
         Chaos(cluster, self, faults, self._chosen_faults).run(seconds, clients)
         self.settle()
 
-    def together(self, *functions: Callable[[], T]) -> list[T]:
+    def together[T](self, *functions: Callable[[], T]) -> list[T]:
         """Call functions at the same time, like several clients, and return their results."""
         return self._application_cluster("together").run_together(functions) if functions else []
 
@@ -532,7 +531,7 @@ class DistributionTestHelper(NetworkFaults):
         """Advance the clock by seconds or by a time such as ``"2m"``, and run everything that becomes due."""
         self._sleep(_parse_seconds(seconds))
 
-    def until(self, condition: Callable[[], T], timeout: Duration = "5m") -> T:
+    def until[T](self, condition: Callable[[], T], timeout: Duration = "5m") -> T:
         """Advance the clock until a function returns a true value, and return that.
 
         Raises:
@@ -592,7 +591,7 @@ class DistributionTestHelper(NetworkFaults):
                 raise UnsettledError(waiting, self.report())
             self.advance(SETTLE_STEP_S)
 
-    def wait(self, task: asyncio.Task[T]) -> T:
+    def wait[T](self, task: asyncio.Task[T]) -> T:
         """Wait for a task and return its result."""
         return self._loop.run_until_complete(task)
 
@@ -654,7 +653,7 @@ class DistributionTestHelper(NetworkFaults):
     def _sleep(self, seconds: float) -> None:
         self._run(asyncio.sleep(seconds))
 
-    def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, work: Coroutine[Any, Any, T]) -> T:
         if self._cluster is None:
             return self._loop.run_until_complete(work)
         return self._simulated_cluster("advance").machine.wait(work)

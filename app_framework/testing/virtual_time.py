@@ -20,10 +20,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any
 
 EPOCH = datetime(2026, 1, 1, tzinfo=UTC)
 """The time of a `LoopClock` when its loop starts."""
@@ -71,7 +68,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         finally:
             self.real_jobs -= 1
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run a function in a thread. The clock does not advance until it returns."""
         future: asyncio.Future[T] = super().run_in_executor(executor, func, *args)
         self.real_jobs += 1
@@ -165,7 +162,7 @@ class SimulationLoop(VirtualLoop):
         """Remove all information about an owner."""
         self._tasks_of.pop(owner, None)
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run a function at once."""
         future: asyncio.Future[T] = self.create_future()
         try:
@@ -185,7 +182,7 @@ class SimulationLoop(VirtualLoop):
             self.run_until_complete(self.shutdown_asyncgens())
         super().close()
 
-    def _new_task(
+    def _new_task[T](
         self,
         loop: asyncio.AbstractEventLoop,
         coroutine: Coroutine[Any, Any, T],
@@ -201,7 +198,7 @@ class SimulationLoop(VirtualLoop):
             owner_tasks.append(task)
         return task
 
-    def _make_task(
+    def _make_task[T](
         self, coroutine: Coroutine[Any, Any, T], context: Any, options: Mapping[str, Any]
     ) -> asyncio.Task[T]:
         return asyncio.Task(coroutine, loop=self, context=context, **options)
@@ -269,7 +266,7 @@ class LoopClock:
         return f"<LoopClock {self.now().isoformat()}>"
 
 
-def run_virtually(function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
+def run_virtually[**P, T](function: Callable[P, Coroutine[Any, Any, T]], /, *args: P.args, **kwargs: P.kwargs) -> T:
     """Run a coroutine function in a fresh `VirtualLoop` until it returns, as `asyncio.run` does.
 
     Raises:

@@ -7,11 +7,10 @@ import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from contextvars import Context
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework._internal.concurrency.tenants import working_for
 
-T = TypeVar("T")
 _logger = logging.getLogger("app_framework.background")
 
 
@@ -28,7 +27,7 @@ class BackgroundTasks:
         self._expected = expected
         self._running: set[asyncio.Task[Any]] = set()
 
-    def start(self, work: Coroutine[Any, Any, T], name: str, context: Context | None = None) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T], name: str, context: Context | None = None) -> asyncio.Task[T]:
         """Run a coroutine until it ends or `stop` is called."""
         with working_for(None):  # others may need the work that a viewer's request happens to start
             task = asyncio.get_running_loop().create_task(work, name=f"{name} of {self._owner}", context=context)

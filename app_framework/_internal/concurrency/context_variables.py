@@ -6,15 +6,12 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import Executor
 from contextvars import copy_context
-from typing import Any, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from typing import Any
 
 _IS_PREPARED = "_af_passes_context"
 
 
-def keep_context(function: Callable[P, T]) -> Callable[P, T]:
+def keep_context[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Return a function that runs with the present context variables, wherever it is called."""
     context = copy_context()
 
@@ -33,7 +30,7 @@ def keep_context_in_executor(loop: asyncio.AbstractEventLoop) -> None:
         return
     run_plainly = loop.run_in_executor
 
-    def run_in_executor(executor: Executor | None, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
+    def run_in_executor[T](executor: Executor | None, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
         if executor is not None:
             return run_plainly(executor, func, *args)
         # A wrapper of ours would be named as the place of a thread that delays the exit.

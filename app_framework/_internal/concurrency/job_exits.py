@@ -6,9 +6,7 @@ import asyncio
 from collections.abc import Coroutine
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 _IS_IN_JOB = ContextVar("is in a job", default=False)
 
@@ -17,7 +15,7 @@ class JobExitError(Exception):
     """Raised instead of an exception that is not an `Exception`, such as that of `sys.exit`."""
 
 
-async def contain_exit(job: Coroutine[Any, Any, T]) -> T:
+async def contain_exit[T](job: Coroutine[Any, Any, T]) -> T:
     """Await a job. Neither the job nor a task that it starts can exit the process.
 
     Raises:
@@ -34,7 +32,7 @@ async def contain_exit(job: Coroutine[Any, Any, T]) -> T:
         _IS_IN_JOB.set(was_in_job)  # not a reset, because a coroutine may be closed in another context
 
 
-async def _convert_exit(work: Coroutine[Any, Any, T]) -> T:
+async def _convert_exit[T](work: Coroutine[Any, Any, T]) -> T:
     try:
         return await work
     except Exception, asyncio.CancelledError, GeneratorExit, KeyboardInterrupt:

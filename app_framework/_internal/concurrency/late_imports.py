@@ -12,9 +12,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from importlib import import_module
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 ARROW = ("pyarrow", "pyarrow.acero")
 """Arrow imports the second with its first grouping, and with it pandas, if that is installed."""
@@ -39,7 +37,7 @@ def is_imported(name: str) -> bool:
     return name in _imported
 
 
-async def load_in_thread(load: Callable[..., T], *arguments: str) -> T:
+async def load_in_thread[T](load: Callable[..., T], *arguments: str) -> T:
     """Return the result of a function that imports many modules. Callers that come meanwhile share its run."""
     if getattr(asyncio.get_running_loop(), "_has_virtual_time", False):
         return load(*arguments)  # a seed must run the same way, whatever is imported already

@@ -7,16 +7,13 @@ import contextlib
 import threading
 from collections.abc import Callable
 from contextvars import Context
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class CancelledAfterSuccessError(asyncio.CancelledError):
     """Raised by `uninterrupted` when the caller was cancelled while it waited, and the work has succeeded."""
 
 
-async def uninterrupted(work: asyncio.Future[T]) -> T:
+async def uninterrupted[T](work: asyncio.Future[T]) -> T:
     """Return the result of a task or future. If the caller is cancelled, wait for the end first, as for a commit.
 
     Raises:
@@ -35,7 +32,7 @@ async def uninterrupted(work: asyncio.Future[T]) -> T:
     return result
 
 
-async def in_thread(call: Callable[[], T], context: Context, name: str) -> T:
+async def in_thread[T](call: Callable[[], T], context: Context, name: str) -> T:
     """Run a blocking call in a thread and return its result, `uninterrupted`.
 
     Each call has a thread of its own. In a pool, calls that wait for a free connection could occupy all threads, and

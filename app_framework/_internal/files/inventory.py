@@ -17,13 +17,11 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import TypeVar
 
 from app_framework._internal.files.damage import check_pages, describe_corruption, find_damage, find_loss, quarantine
 from app_framework._internal.files.disk import LostFileError, replace_file
 from app_framework._internal.system.terminal import quote_argument
 
-T = TypeVar("T")
 _logger = logging.getLogger("app_framework.storage.inventory")
 _changing = threading.Lock()
 
@@ -150,7 +148,7 @@ class Inventory:
         with _changing:
             self._write({name: file for name, file in self._read().items() if name != role})
 
-    def guard_store(self, path: Path, open_store: Callable[[], T], *, is_in_cluster: bool) -> Callable[[], T]:
+    def guard_store[T](self, path: Path, open_store: Callable[[], T], *, is_in_cluster: bool) -> Callable[[], T]:
         """Check the metadata of a node without a cluster now, and return a function that opens and lists it.
 
         Raises:

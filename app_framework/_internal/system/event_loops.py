@@ -13,9 +13,7 @@ import sys
 import warnings
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NoReturn
 
 SOCKETS_MAX = 512
 _WHEN = "on Windows with PostgreSQL, cluster.secret or --reload"
@@ -33,7 +31,7 @@ def create_runner(watches_sockets: Callable[[], bool], *, uses_uvloop: bool = Fa
     return asyncio.Runner()
 
 
-def run_in_new_loop(
+def run_in_new_loop[T](
     work: Coroutine[Any, Any, T], watches_sockets: Callable[[], bool], *, uses_uvloop: bool = False
 ) -> T:
     """Run a coroutine as `asyncio.run` does, in the loop of `create_runner`."""

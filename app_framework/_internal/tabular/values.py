@@ -17,13 +17,12 @@ from decimal import Decimal
 from functools import lru_cache
 from operator import methodcaller
 from types import NoneType
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from uuid import UUID
 
 from app_framework._internal.tabular.datatype import DataType
 from app_framework._internal.tabular.nanoseconds import FineTimestamp, add_nanoseconds, split_nanoseconds
 
-T = TypeVar("T")
 Value = str | int | float | bool | Decimal | date | datetime | time | UUID
 """A single value, in the class that Python has for the family of its type."""
 Bound = str | int | float | bool | list[object] | None
@@ -307,7 +306,7 @@ def _make_element_reader(kind: DataType) -> ValueReader:
     return value_reader(kind.element)
 
 
-def _parse_with(read: Callable[[str], T], value: object, kind: DataType) -> T:
+def _parse_with[T](read: Callable[[str], T], value: object, kind: DataType) -> T:
     if not isinstance(value, str):
         raise _build_type_error(value, kind)
     try:

@@ -10,13 +10,11 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps
 from types import FunctionType
-from typing import Any, TypeVar, cast, get_origin
+from typing import Any, cast, get_origin
 
 from app_framework._internal.recent import RecentValues
 from app_framework.boot.autowiring.annotations import read_annotations
 from app_framework.boot.decorators import CLASSES_MAX
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _DOTTED_NAME = re.compile(r"\w+(?:\.\w+)*")
 
@@ -24,7 +22,7 @@ _Name = tuple[Mapping[str, Any], str]
 """A namespace and a name in it."""
 
 
-def cached_by_class(read: F) -> F:
+def cached_by_class[F: Callable[..., Any]](read: F) -> F:
     """Cache a function whose first argument is a class. Its results are shared, so they must be immutable.
 
     The class is read again when one of its members has changed, the signature of a method, or a name that their type
@@ -33,12 +31,12 @@ def cached_by_class(read: F) -> F:
     return _cache_readings(read, lambda base: vars(base).values())
 
 
-def cached_by_constructor(read: F) -> F:
+def cached_by_constructor[F: Callable[..., Any]](read: F) -> F:
     """Do the same for a function that reads no other type hints than those of the constructor."""
     return _cache_readings(read, lambda base: map(vars(base).get, ("__init__", "__new__")))
 
 
-def _cache_readings(read: F, list_members: Callable[[type], Iterable[object]]) -> F:
+def _cache_readings[F: Callable[..., Any]](read: F, list_members: Callable[[type], Iterable[object]]) -> F:
     readings = RecentValues[tuple[Hashable, ...], _Reading](CLASSES_MAX)
 
     @wraps(read)

@@ -11,7 +11,7 @@ from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from pathlib import Path, PurePath
-from typing import Annotated, Any, TypeVar, get_type_hints
+from typing import Annotated, Any, get_type_hints
 
 from pydantic import BaseModel, SecretStr, TypeAdapter, ValidationError
 from pydantic.errors import PydanticSchemaGenerationError, PydanticUserError
@@ -27,8 +27,6 @@ from app_framework.boot.config.property_source import Binary, ConfigValue, KeyPa
 from app_framework.boot.config.shape import Shape, key_of, shape_of_models, unknown_key, written_key
 from app_framework.boot.origin import Origin, describe, locate
 from app_framework.errors import near_matches
-
-M = TypeVar("M", bound=BaseModel)
 
 _VALUE_LENGTH_MAX = 60
 _LENGTH = re.compile(r"\w+ should have (?P<bound>at (least|most) \d+ \w+)")
@@ -87,7 +85,7 @@ def bind(model: type[ConfigProperties], context: BindingContext) -> Bound:
     return Bound(None, tuple(problem for problem in problems if problem not in missing), missing, is_set)
 
 
-def _validate_model(model: type[M], data: object, context: dict[str, Any]) -> M:
+def _validate_model[M: BaseModel](model: type[M], data: object, context: dict[str, Any]) -> M:
     """Return the properties for some values. A plain `timedelta` accepts the texts of a `Duration`, too.
 
     Only texts that pydantic has refused are converted, so that the model's own validators see what was written.

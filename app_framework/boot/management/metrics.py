@@ -16,7 +16,7 @@ import re
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import accumulate
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework.boot.management.meters import SERIES_MAX, Counter, Gauge, Histogram, Meter, MeterConflictError, Timer
 
@@ -29,8 +29,6 @@ REFRESH_S = 3.0
 """The time that a request waits for measurements. Slower ones keep their last value, so that a scrape never fails."""
 _logger = logging.getLogger(__name__)
 _NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
-
-M = TypeVar("M", bound=Meter)
 
 
 class Metrics:
@@ -153,7 +151,7 @@ class Metrics:
             _build_family(meter, self._tags, is_counter=True) for name, meter in meters if name in self._growing
         ]
 
-    def _meter(self, wanted: M) -> M:
+    def _meter[M: Meter](self, wanted: M) -> M:
         """Return the existing meter of the same name, or add this one.
 
         Raises:

@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Self, TypeAlias, TypeVar, overload
+from typing import Any, Self, TypeAlias, overload
 
 from app_framework._internal.concurrency.daemon_threads import DaemonThread
 from app_framework._internal.concurrency.uninterrupted import CancelledAfterSuccessError, uninterrupted
@@ -27,7 +27,6 @@ from app_framework.boot.units.functions import UnitFunction, call_in_thread
 from app_framework.boot.units.open_context import OpenContext
 from app_framework.errors import FrameworkError
 
-T = TypeVar("T")
 _Outcome: TypeAlias = tuple[Any, BaseException | None]
 """A result or an error. Futures cannot carry every error, and `SystemExit` in a task would end the event loop."""
 
@@ -69,11 +68,11 @@ class OpenApplication:
         if (signals := sys.modules.get("celery.signals")) is not None:  # its forked workers skip all exit hooks
             signals.worker_process_shutdown.connect(_close_all)
 
-    def __getitem__(self, wanted: type[T]) -> T:
+    def __getitem__[T](self, wanted: type[T]) -> T:
         """Return the component of a type."""
         return self.get(wanted)
 
-    def get(self, wanted: type[T], name: str | None = None) -> T:
+    def get[T](self, wanted: type[T], name: str | None = None) -> T:
         """Return the component of a type, and of a name if there are several. The first use creates it.
 
         Raises:
@@ -85,9 +84,9 @@ class OpenApplication:
             return self.context.get(wanted, name)
 
     @overload
-    def run(self, function: Callable[..., Awaitable[T]], /, *args: Any, **kwargs: Any) -> T: ...
+    def run[T](self, function: Callable[..., Awaitable[T]], /, *args: Any, **kwargs: Any) -> T: ...
     @overload
-    def run(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T: ...
+    def run[T](self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T: ...
     def run(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Call a function as one unit of work, with its `Autowired` parameters, and return after the commit."""
         self._require_open()

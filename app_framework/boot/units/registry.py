@@ -5,13 +5,11 @@ from __future__ import annotations
 import contextlib
 import os
 import weakref
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from app_framework.boot.autowiring.annotations import UnresolvableHintError
 from app_framework.boot.autowiring.parameters import Parameter
 from app_framework.boot.config.properties import is_model
-
-ContextT = TypeVar("ContextT")
 
 
 class InjectedFunction(Protocol):
@@ -22,7 +20,7 @@ class InjectedFunction(Protocol):
         """The `Autowired` parameters."""
 
 
-class UnitRegistry(Generic[ContextT]):
+class UnitRegistry[ContextT]:
     """The functions of one application, and its running contexts in the order of their starts."""
 
     def __init__(self) -> None:

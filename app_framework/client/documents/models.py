@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from app_framework.client.documents.errors import DocumentTypeError
@@ -26,7 +26,6 @@ from app_framework.client.documents.errors import DocumentTypeError
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
 
-T = TypeVar("T")
 ID = "id"
 """The field of a class that has the id of the document. The document itself does not contain it."""
 
@@ -46,7 +45,7 @@ def document_of(entity: object) -> dict[str, Any]:
     return {name: _value(value) for name, value in _fields(entity).items() if name != ID or not has_id(type(entity))}
 
 
-def object_of(document: Mapping[str, Any], kind: type[T] | None, id_: str) -> T | dict[str, Any]:
+def object_of[T](document: Mapping[str, Any], kind: type[T] | None, id_: str) -> T | dict[str, Any]:
     """Return a document as an object of a class; as a dictionary without one.
 
     Raises:

@@ -16,7 +16,7 @@ import secrets
 import socket
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from app_framework._internal.text.json_text import write
 from app_framework.client.background_loop import Run, iterate
@@ -28,7 +28,6 @@ from app_framework.client.errors import UnavailableProblemError
 from app_framework.errors import ServiceUnavailableError, UserError
 
 _logger = logging.getLogger(__name__)
-T = TypeVar("T")
 
 WAIT_S = 10.0
 """The time that one request waits for documents."""
@@ -37,7 +36,7 @@ EXISTS = "ALREADY_EXISTS"
 UNKNOWN = "NOT_FOUND"
 
 
-class Subscription(Generic[T]):
+class Subscription[T]:
     """The batches of one worker: ``for`` in ordinary functions, ``async for`` in coroutines.
 
     A lost connection is opened again, at another node if necessary. While the cluster cannot decide, the loop waits.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from app_framework._internal.text.json_text import write
 from app_framework.client.documents.access import METADATA, Document, DocumentWrite
@@ -20,7 +20,6 @@ from app_framework.client.documents.models import (
     object_of,
 )
 
-T = TypeVar("T")
 ID = "@id"
 COLLECTION = "@collection"
 VECTOR = "@change-vector"
@@ -85,7 +84,7 @@ class UnitOfWork:
         """Return whether the session has loaded, created or deleted a document."""
         return id_ in self._tracked or id_ in self._deleted
 
-    def find(self, id_: str, kind: type[T] | None) -> T | Any | None:
+    def find[T](self, id_: str, kind: type[T] | None) -> T | Any | None:
         """Return the object of a document that the session knows; None if it was deleted.
 
         Raises:
@@ -101,7 +100,7 @@ class UnitOfWork:
             )
         return found.entity
 
-    def track(self, document: Document, kind: type[T] | None) -> T | Any | None:
+    def track[T](self, document: Document, kind: type[T] | None) -> T | Any | None:
         """Return the object for a document that was read. A document that the session knows keeps its object."""
         fields = dict(document)
         metadata = dict(fields.pop(METADATA))

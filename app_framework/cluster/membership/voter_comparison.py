@@ -15,7 +15,6 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from app_framework.cluster.errors import ConflictError
 from app_framework.cluster.membership.lost_decisions import STARTS_RETAINED
@@ -24,8 +23,6 @@ from app_framework.cluster.store.interface import ConsensusStore, Entry
 from app_framework.cluster.store.records import change_record
 from app_framework.cluster.store.snapshot import VOTER_STARTS, Snapshot
 from app_framework.errors import FrameworkError, UserError
-
-T = TypeVar("T")
 
 _logger = logging.getLogger("app_framework.cluster.voter_comparison")
 
@@ -115,7 +112,7 @@ def _read_starts(entry: Entry | None) -> dict[str, int]:
     return json.loads(entry.value) if entry is not None else {}
 
 
-async def retry(work: Callable[[], Awaitable[T]]) -> T:
+async def retry[T](work: Callable[[], Awaitable[T]]) -> T:
     """Call a function until the store responds."""
     while True:
         try:

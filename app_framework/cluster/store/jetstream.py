@@ -13,7 +13,7 @@ import contextvars
 from collections.abc import AsyncGenerator, Awaitable, Collection, Coroutine, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, TypeVar, override
+from typing import Any, override
 
 from app_framework.cluster.errors import (
     ConflictError,
@@ -51,8 +51,6 @@ from app_framework.cluster.store.snapshot import VOTER_STARTS
 from app_framework.cluster.store.stream_follower import StreamFollower, WatchProgress
 from app_framework.messaging.errors import PayloadTooLargeError
 from app_framework.messaging.messenger import Messenger
-
-T = TypeVar("T")
 
 STREAM = "af_consensus"
 PREFIX = "af.consensus"
@@ -535,7 +533,7 @@ class _Known:
 _NOT_KNOWN = _Known(0, "", is_deletion=False)
 
 
-async def _gather_results(work: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
+async def _gather_results[T](work: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
     """Return the results of several coroutines, a limited number of them at once.
 
     When one fails, the others are cancelled.

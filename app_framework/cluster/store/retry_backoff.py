@@ -5,12 +5,9 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from app_framework._internal.backoff import backoff
 from app_framework.cluster.errors import NoAnswerError, NoQuorumError, NotSentError
-
-T = TypeVar("T")
 
 ATTEMPT_S = 1.0
 NOT_SENT_WAIT_S = 0.5
@@ -39,7 +36,7 @@ class RetryBackoff:
         """The time limit of the next attempt."""
         return min(ATTEMPT_S, max(0.001, self._began_s + self._timeout_s - self._loop.time()))
 
-    async def retry(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def retry[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry a call that may be done twice until it succeeds, is refused, or the time is over."""
         while True:
             try:

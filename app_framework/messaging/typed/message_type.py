@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property, lru_cache
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
@@ -19,8 +19,6 @@ from app_framework.boot.origin import type_name
 from app_framework.errors import UserError, near_matches, with_near
 from app_framework.messaging.subject import check_subject
 from app_framework.messaging.typed.round_trip import RoundTrip, contains_secret, read_field_types
-
-C = TypeVar("C", bound=type)
 
 PROBLEMS_SHOWN = 10
 
@@ -45,7 +43,7 @@ class InvalidMessageError(UserError):
         self.field = field
 
 
-def message(subject: str, *, key: str = "") -> Callable[[C], C]:
+def message[C: type](subject: str, *, key: str = "") -> Callable[[C], C]:
     """Mark a pydantic model or a dataclass as a message.
 
         @message("orders.placed", key="customer")

@@ -8,9 +8,6 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from contextlib import nullcontext
 from contextvars import copy_context
-from typing import TypeVar
-
-T = TypeVar("T")
 
 THREADS_MAX = 32
 LONG_CHARS = 20_000
@@ -30,7 +27,7 @@ class StatementThreads:
         """Return the context in which a statement of this length has its syntax tree. Long ones take turns."""
         return self._long if chars > LONG_CHARS else nullcontext()
 
-    async def run(self, work: Callable[[], T], interrupt: Callable[[], None] = lambda: None) -> T:
+    async def run[T](self, work: Callable[[], T], interrupt: Callable[[], None] = lambda: None) -> T:
         """Return the result of blocking work. Cancelling the task interrupts the work and waits for its end."""
         first = threading.Lock()  # taken by the thread that begins the work, or by the cancellation that prevents it
         context = copy_context()

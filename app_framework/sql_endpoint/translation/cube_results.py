@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
-from typing import TypeVar
 
 import duckdb
 import pyarrow as pa
@@ -50,7 +49,6 @@ from app_framework.sql_endpoint.translation.row_errors import find_row_errors
 from app_framework.sql_endpoint.typing.casts import TOO_FEW_DIGITS
 from app_framework.web.access import AccessCheck
 
-T = TypeVar("T")
 SEVERAL_ROWS = "21000"
 COLUMNS = "columns of the cube"
 """A table without rows that has the columns of a cube, to find the types of expressions."""
@@ -146,7 +144,7 @@ class CubeResults:
         while self._known:
             self._cursor.connection.unregister(self._known.pop())
 
-    async def in_thread(self, work: Callable[[], T]) -> T:
+    async def in_thread[T](self, work: Callable[[], T]) -> T:
         """Return the result of work with the connection, which runs in a thread. Cancelling the task interrupts it."""
         with sql_errors(), limited_nesting():
             return await self._cursor.threads.run(work, self._cursor.connection.interrupt)

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database import Branch, Commit, Database
@@ -28,7 +28,6 @@ from app_framework.web.access import AccessCheck
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
 
-T = TypeVar("T")
 SCALED_MAX = 100_000
 """The most rows that one percentage changes."""
 
@@ -153,7 +152,7 @@ class Scenario:
             return str(error)
         return ""
 
-    async def _read(self, table: PlanningTable, job: Callable[[Cursor, str], T]) -> T:
+    async def _read[T](self, table: PlanningTable, job: Callable[[Cursor, str], T]) -> T:
         """Run a job that gets the SQL of a table's rows in the scenario."""
         name = table.schema.name
 

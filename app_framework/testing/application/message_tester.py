@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Coroutine
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from app_framework.boot import ApplicationContext
 from app_framework.messaging.messenger import Messenger
@@ -16,7 +16,6 @@ from app_framework.messaging.typed.messages import Messages, read_seconds
 if TYPE_CHECKING:
     from app_framework.outbox.service import DurableEvents
 
-T = TypeVar("T")
 POLL_S = 0.01
 """The first interval between two polls. It grows with the wait."""
 
@@ -97,7 +96,7 @@ class MessageTester:
             raise AssertionError(f"there are dead letters: {'; '.join(dict.fromkeys(dead))}")
 
 
-async def _run_in(context: ApplicationContext, work: Coroutine[Any, Any, T]) -> T:
+async def _run_in[T](context: ApplicationContext, work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on the event loop of an application, with its context variables, as simulated nodes need."""
     assert context.loop is not None
     return await asyncio.wrap_future(context.variables().run(asyncio.run_coroutine_threadsafe, work, context.loop))

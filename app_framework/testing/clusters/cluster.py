@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from app_framework.testing.clusters.node import ApplicationNode, NodeHost
 from app_framework.testing.clusters.status import NodeStatus, unsettled
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from app_framework.testing.clusters.node_rows import NodeRows
     from app_framework.testing.nodes.distribution_oracle import CubeRows
 
-T = TypeVar("T")
 REQUEST_TIMEOUT_S = 60.0
 """The timeout of the test's clients. It is longer than those of the framework, so that tests see their errors."""
 
@@ -109,7 +108,7 @@ class ApplicationCluster(NodeHost):
         """Return whether all nodes can reach each other."""
 
     @abstractmethod
-    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+    def run_together[T](self, functions: Sequence[Callable[[], T]]) -> list[T]:
         """Call functions of the test at the same time, and return their results."""
 
     @abstractmethod

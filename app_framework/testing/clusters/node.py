@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Unpack, overload
 from urllib.parse import quote
 
 from app_framework.errors import FrameworkError
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from app_framework.client.query_document import Names
     from app_framework.testing.cubes.results import CubeResult, More
     from app_framework.testing.nodes.simulated_node import NodeProcess
-
-T = TypeVar("T")
 
 
 class ApplicationNode:
@@ -50,15 +48,15 @@ class ApplicationNode:
         """
         return self._cluster.context_of(self.name)
 
-    def __getitem__(self, wanted: type[T]) -> T:
+    def __getitem__[T](self, wanted: type[T]) -> T:
         """Return the component of a type. Use `run` to call methods that are `async` or that block."""
         return self.context[wanted]
 
     @overload
-    def run(self, work: Awaitable[T] | Callable[[], Awaitable[T]]) -> T: ...
+    def run[T](self, work: Awaitable[T] | Callable[[], Awaitable[T]]) -> T: ...
 
     @overload
-    def run(self, work: Callable[[], T]) -> T: ...
+    def run[T](self, work: Callable[[], T]) -> T: ...
 
     def run(self, work: Any) -> Any:
         """Await a coroutine on this node, or call a function in one of its threads, and return the result.

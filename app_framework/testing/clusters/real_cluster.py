@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, override
+from typing import TYPE_CHECKING, Any, NoReturn, override
 
 import httpx
 
@@ -34,7 +34,6 @@ from app_framework.testing.nodes.real_process import ProcessEndedError, RealProc
 if TYPE_CHECKING:
     from app_framework.testing.clusters.node_rows import NodeRows
 
-T = TypeVar("T")
 _MAIN = "app_framework.testing.clusters.real_node"
 STATUS_TIMEOUT_S = 5.0
 STATUS_POLL_S = 0.01
@@ -155,7 +154,7 @@ class RealCluster(ApplicationCluster):
         raise NotOnRealNodesError("`run`")
 
     @override
-    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+    def run_together[T](self, functions: Sequence[Callable[[], T]]) -> list[T]:
         with ThreadPoolExecutor(len(functions)) as threads:
             return [future.result() for future in [threads.submit(function) for function in functions]]
 

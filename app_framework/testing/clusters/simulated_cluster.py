@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from functools import partial
 from itertools import permutations
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, override
+from typing import TYPE_CHECKING, Any, override
 from unittest import mock
 
 import httpx
@@ -45,7 +45,6 @@ from app_framework.testing.simulation.module_state import ModuleState
 if TYPE_CHECKING:
     from app_framework.testing.clusters.node_rows import NodeRows
 
-T = TypeVar("T")
 
 LATENCY_S = (0.0005, 0.005)
 """The time that a message takes from one node to another."""
@@ -206,7 +205,7 @@ class SimulatedCluster(ApplicationCluster):
             return self.machine.wait(self.processes[name].run(work))
 
     @override
-    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+    def run_together[T](self, functions: Sequence[Callable[[], T]]) -> list[T]:
         return self.machine.run_together(functions)
 
     @override

@@ -10,7 +10,7 @@ from contextvars import Context
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, override
+from typing import TYPE_CHECKING, Any, Protocol, override
 
 import httpx
 
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from app_framework.testing.clusters.timeline import ClusterTimeline
     from app_framework.testing.simulation.machine import SimulatedMachine
 
-T = TypeVar("T")
 PORT = 8080
 
 
@@ -179,7 +178,7 @@ class SimulatedProcess:
             raise NodeIsDownError(self.name)
         return task.result()
 
-    def _begin(self, work: Coroutine[Any, Any, T], on_kill: Callable[[], object]) -> asyncio.Task[T]:
+    def _begin[T](self, work: Coroutine[Any, Any, T], on_kill: Callable[[], object]) -> asyncio.Task[T]:
         life = self.life
         task = self._loop.create_task(work, context=life.variables)
         life.on_kill[task] = on_kill

@@ -11,7 +11,7 @@ from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from app_framework._internal.clock import Clock
 from app_framework._internal.engine_reuse import reusing_engines
@@ -35,8 +35,6 @@ from app_framework.testing.virtual_time import run_virtually
 
 if TYPE_CHECKING:
     from app_framework.database.engine.duckdb import Cursor
-
-T = TypeVar("T")
 
 
 class CubeTester(Asking):
@@ -204,7 +202,7 @@ class CubeTester(Asking):
         if self._owned:
             self.database.close()
 
-    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end, and return its result."""
 
         async def run() -> T:

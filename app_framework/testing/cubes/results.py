@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
-from typing import Any, TypedDict, TypeVar, Unpack
+from typing import Any, TypedDict, Unpack
 
 from app_framework.client.query_document import Names, json_value, names, read_order
 from app_framework.database.versions.branches import MASTER
@@ -150,7 +150,7 @@ class CubeResult:
         """Return each row as a dictionary, as `Answer.to_dicts` does."""
         return to_answer(self.cells).to_dicts()
 
-    def to_objects(self, kind: Callable[..., T]) -> list[T]:
+    def to_objects[T](self, kind: Callable[..., T]) -> list[T]:
         """Return each row as a dataclass or pydantic model, as `Answer.to_objects` does."""
         return to_answer(self.cells).to_objects(kind)
 
@@ -405,9 +405,6 @@ def _compare_tables(found: Mapping[object, object], expected: Mapping[object, ob
     yield from (f"only expected: {key!r}: {value!r}" for key, value in expected.items() if key not in found)
 
 
-T = TypeVar("T")
-
-
 class More(TypedDict, total=False):
     """Further arguments of a query beside measures, levels and filters, as in `CubeQuery`."""
 
@@ -484,7 +481,7 @@ class Asking(ABC):
         """The cube that is queried."""
 
     @abstractmethod
-    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine and return its result."""
 
     def query(

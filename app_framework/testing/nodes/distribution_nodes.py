@@ -7,7 +7,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from app_framework.client.query_document import Names
 from app_framework.database.database import Database
@@ -34,9 +34,6 @@ from app_framework.testing.nodes.simulated_node import NodeIsDownError, Simulate
 if TYPE_CHECKING:
     from app_framework.testing.virtual_time import LoopClock
 
-T = TypeVar("T")
-D = TypeVar("D", DataCube, QueryCube)
-
 
 class NodeHelper(Protocol):
     """The services of the test that runs the nodes. `DistributionTestHelper` describes the methods."""
@@ -50,7 +47,7 @@ class NodeHelper(Protocol):
     def settle(self) -> None:
         """Wait until the query nodes know the state of the data nodes."""
 
-    def wait(self, task: asyncio.Task[T]) -> T:
+    def wait[T](self, task: asyncio.Task[T]) -> T:
         """Wait for a task and return its result."""
 
     def build_cube(self, definition: CubeDefinition, database: Database, node: str) -> Cube:
@@ -74,7 +71,7 @@ class NodeHelper(Protocol):
         """Return the network traffic of the last query to a query node."""
 
 
-class DistributedNode(Asking, Generic[D]):
+class DistributedNode[D: (DataCube, QueryCube)](Asking):
     """Base class of data nodes and query nodes.
 
     Attributes:
@@ -132,7 +129,7 @@ class DistributedNode(Asking, Generic[D]):
     def _made(self) -> D:
         """Create the data cube or query cube."""
 
-    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end, and return its result."""
         try:
             process = self._node.living
@@ -247,7 +244,7 @@ class DataNode(DistributedNode[DataCube]):
             self._cube.close()
             self._cube = None
 
-    def _changed(self, change: Callable[[], T]) -> T:
+    def _changed[T](self, change: Callable[[], T]) -> T:
         async def make() -> T:
             return change()
 

@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, override
+from typing import TYPE_CHECKING, Any, Protocol, override
 
 from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.store.interface import Change, ConsensusStore, Entry
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from app_framework.database.database import Database
     from app_framework.distribution.data_cube import DataCube
 
-T = TypeVar("T")
 CANCELLATIONS_MAX = 10
 
 
@@ -112,15 +111,15 @@ class Process:
     store: MortalStore  # the access of this process to the consensus store
     data_cubes: list[DataCube] = field(default_factory=list)  # those that a query cube of this process reads directly
 
-    def begin(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def begin[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task that belongs to the process and ends with it."""
         return self.loop.create_task(work, context=self.context)
 
-    def wait(self, work: Coroutine[Any, Any, T]) -> T:
+    def wait[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine as part of the process, and return its result."""
         return self.loop.run_until_complete(self.begin(work))
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         """Call a function as part of the process."""
         return self.context.run(function)
 
@@ -176,7 +175,7 @@ class MortalStore(ConsensusStore):
     async def close(self) -> None:
         """Do nothing, because the other nodes still use the store."""
 
-    def _alive(self, call: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
+    def _alive[T](self, call: Callable[..., Awaitable[T]]) -> Callable[..., Awaitable[T]]:
         if self.dead:
             raise NoQuorumError("the process was killed")
         return call

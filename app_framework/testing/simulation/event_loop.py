@@ -12,12 +12,10 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from heapq import heappop, heappush
 from time import monotonic as real_time_s
-from typing import Any, TypeVar, override
+from typing import Any, override
 
 from app_framework.errors import FrameworkError
 from app_framework.testing.virtual_time import OWNER, STALLED_AFTER_S, SimulationLoop
-
-T = TypeVar("T")
 
 RESPONSE_S = 0.02
 """Real seconds in which a real thread or socket that has just responded probably does so again."""
@@ -83,7 +81,7 @@ class ProcessLoop(SimulationLoop):
             )
 
     @override
-    def run_until_complete(self, future: Awaitable[T]) -> T:
+    def run_until_complete[T](self, future: Awaitable[T]) -> T:
         self.refuse_async_test(future)
         return super().run_until_complete(future)
 
@@ -132,7 +130,7 @@ class ProcessLoop(SimulationLoop):
         return call
 
     @override
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         if self.run_in_thread is None:
             return super().run_in_executor(executor, func, *args)
         return self.run_in_thread(executor, func, *args)
@@ -227,7 +225,7 @@ class ProcessLoop(SimulationLoop):
         return _LateSelector(self)
 
     @override
-    def _make_task(
+    def _make_task[T](
         self, coroutine: Coroutine[Any, Any, T], context: Any, options: Mapping[str, Any]
     ) -> asyncio.Task[T]:
         if context is not None and OWNER not in context and OWNER.get():

@@ -20,7 +20,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
 from time import monotonic as real_time_s
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 from unittest import mock
 
 import time_machine
@@ -36,8 +36,6 @@ from app_framework.testing.simulation.sqlite import SimulatedSqlite
 from app_framework.testing.simulation.thread_pools import ThreadPools
 from app_framework.testing.simulation.threads import Signal
 from app_framework.testing.virtual_time import EPOCH, OWNER
-
-T = TypeVar("T")
 
 FIRST_RESPONSE_S = 0.5
 """Real seconds that a new thread, socket or program gets before the clock runs ahead again."""
@@ -97,7 +95,7 @@ class SimulatedMachine(ProcessHost):
         self._sqlite.disconnect(owner)
         self.connections.disconnect(owner)
 
-    def wait(self, work: Coroutine[Any, Any, T] | asyncio.Future[T]) -> T:
+    def wait[T](self, work: Coroutine[Any, Any, T] | asyncio.Future[T]) -> T:
         """Let the simulation run until some work is done, for the test or for a simulated thread."""
         if self.threads.has_turn:
             future = asyncio.ensure_future(work, loop=self.loop)
@@ -115,7 +113,7 @@ class SimulatedMachine(ProcessHost):
             "use `distribution.together(…)` to run functions at the same time"
         )
 
-    def run_together(self, functions: Sequence[Callable[[], T]]) -> list[T]:
+    def run_together[T](self, functions: Sequence[Callable[[], T]]) -> list[T]:
         """Run each function of a test in a thread, and return their results or raise the first error."""
         pool = ThreadPoolExecutor(len(functions), thread_name_prefix="test")
         futures = [asyncio.wrap_future(self._pools.submit(pool, function), loop=self.loop) for function in functions]
@@ -132,7 +130,7 @@ class SimulatedMachine(ProcessHost):
         finally:
             self.loop.awaited_since_s.remove(since_s)
 
-    def _for_processes(self, real: Callable[..., T], simulated: Callable[..., T]) -> Callable[..., T]:
+    def _for_processes[T](self, real: Callable[..., T], simulated: Callable[..., T]) -> Callable[..., T]:
         """Return a function that is simulated for processes and simulated threads, and real for the test itself."""
         threads = self.threads
         ids = self.loop.threads
@@ -178,7 +176,7 @@ class SimulatedMachine(ProcessHost):
         self.replace(asyncio.BaseEventLoop, "time", lambda _: real_s())  # other loops wait in real time
 
     def _replace_threads(self) -> None:
-        def submit(executor: ThreadPoolExecutor, work: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        def submit[T](executor: ThreadPoolExecutor, work: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
             return self._pools.submit(executor, partial(work, *args, **kwargs))
 
         def wait(condition: threading.Condition, timeout: float | None = None) -> bool:

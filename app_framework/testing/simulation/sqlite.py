@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, override
+from typing import TYPE_CHECKING, Any, Literal, Self, override
 from weakref import WeakSet
 
 from app_framework._internal.backoff import backoff
@@ -24,7 +24,6 @@ from app_framework.testing.virtual_time import OWNER
 if TYPE_CHECKING:
     from app_framework.testing.simulation.host import ProcessHost
 
-T = TypeVar("T")
 
 BACKOFF_S = (0.001, 0.1)
 """The first and the longest backoff between two attempts to get a lock, as in SQLite."""
@@ -80,7 +79,7 @@ class _Connection(CuttableConnection):
         self.timeout_s = plain.execute("PRAGMA busy_timeout").fetchall()[0][0] / 1_000
         plain.execute("PRAGMA busy_timeout = 0").close()
 
-    def retry_while_busy(self, work: Callable[..., T], *args: Any) -> T:
+    def retry_while_busy[T](self, work: Callable[..., T], *args: Any) -> T:
         end_s = time.monotonic() + self.timeout_s
         delays = backoff(*BACKOFF_S)
         while not self.machine.halt_if_killed():

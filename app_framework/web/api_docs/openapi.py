@@ -18,7 +18,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Annotated, Any, TypedDict, TypeVar
+from typing import Annotated, Any, TypedDict
 
 from fastapi.routing import APIRoute, iter_route_contexts
 from pydantic import Field, TypeAdapter
@@ -31,8 +31,6 @@ from app_framework.web.content.misplaced_fields import refuse_misplaced_fields
 from app_framework.web.content.request_body import BodyReader, RequestBody
 from app_framework.web.problems import CODES, PROBLEM_JSON, Facts
 from app_framework.web.serving.guard import SAFE_METHODS
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 JSON = "application/json"
 TEXT = {"type": "string"}
@@ -100,7 +98,7 @@ class Answers:
     others: Mapping[int, str]
 
 
-def answers(
+def answers[F: Callable[..., Any]](
     type_: object = None,
     *codes: str,
     takes: object = None,

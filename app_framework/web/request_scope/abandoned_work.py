@@ -15,7 +15,7 @@ from contextvars import copy_context
 from functools import cache, partial, wraps
 from logging import getLogger
 from types import AsyncGeneratorType, FunctionType, GeneratorType
-from typing import Any, TypeVar, override
+from typing import Any, override
 
 from anyio import CancelScope, to_thread
 from anyio.lowlevel import checkpoint_if_cancelled
@@ -29,7 +29,6 @@ from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.concurrency.deadline import CURRENT_DEADLINE
 from app_framework.web.request_scope.time_limits import RequestDeadline
 
-T = TypeVar("T")
 _logger = getLogger(__name__)
 _closings = BackgroundTasks("an abandoned stream")
 _IS_WATCHED = "_af_closes_generator"
@@ -90,7 +89,7 @@ class _ThreadedWork:
         if must_close:
             threading.Thread(target=copy_context().run, args=(self._close_safely,), name="request cleanup").start()
 
-    def _run_step(self, step: Callable[..., T], *arguments: object, is_last: bool = False) -> T:
+    def _run_step[T](self, step: Callable[..., T], *arguments: object, is_last: bool = False) -> T:
         self._begin_step()
         try:
             result = _run_in_route(step, arguments, {})
@@ -184,7 +183,7 @@ def _wrap_calls(run_in_thread: Callable[..., Any]) -> Callable[..., Any]:
     return run
 
 
-def _run_in_route(function: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
+def _run_in_route[T](function: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
     deadline = CURRENT_DEADLINE.get()
     if isinstance(deadline, RequestDeadline):
         return deadline.run_in_route(function, arguments, options)

@@ -8,12 +8,10 @@ import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextvars import Context, copy_context
-from typing import Any, TypeVar, override
+from typing import Any, override
 
 from app_framework._internal.concurrency.background import BackgroundTasks
 from app_framework._internal.concurrency.deadline import RECEIVED_TIMEOUT, Cleanup, Deadline
-
-T = TypeVar("T")
 
 TIMER_AFTER_S = 0.1
 """The longest time for which a request runs without a timer of its own."""
@@ -133,7 +131,7 @@ class RequestDeadline(Deadline):
         if self._task is not None:
             self._call_at_end(None, call)
 
-    def run_in_route(self, function: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
+    def run_in_route[T](self, function: Callable[..., T], arguments: tuple[Any, ...], options: dict[str, Any]) -> T:
         """Call a dependency or the handler in the current thread."""
         thread = self.route_thread = threading.current_thread()
         try:

@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from concurrent.futures import Executor
-from typing import Any, TypeVar
+from typing import Any
 
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
-
-T = TypeVar("T")
 
 WATCHED_AFTER_S = 0.05
 """Seconds after which the connection is watched. For shorter work, watching takes longer than the work."""
@@ -20,7 +18,7 @@ LOOPS_TO_NOTICE = 3
 """Rounds of the event loop after which a connection that was closed behind its request is known to be closed."""
 
 
-async def while_connected(request: Request, work: Coroutine[Any, Any, T]) -> T:
+async def while_connected[T](request: Request, work: Coroutine[Any, Any, T]) -> T:
     """Return the result of `work`, and cancel it when the client disconnects.
 
     Args:
@@ -52,7 +50,7 @@ async def refuse_without_client(request: Request) -> None:
         raise ClientDisconnect
 
 
-async def while_client_stays(request: Request, task: asyncio.Task[T]) -> T:
+async def while_client_stays[T](request: Request, task: asyncio.Task[T]) -> T:
     """Return the result of a task that other requests may share. It continues when the client disconnects.
 
     Raises:
