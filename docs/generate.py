@@ -26,7 +26,7 @@ from pydantic_core import PydanticUndefined
 
 from app_framework import boot
 from app_framework.boot import ApplicationContext, ConfigProperties, Duration, SecretStr
-from app_framework.boot.actuator import EndpointRegistry
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.config.properties import ConfigGlob
 from app_framework.boot.starters import discover_starters
 from app_framework.cli.program import program

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, overload
 from app_framework._internal.files.disk import hold_data_folder, is_full, temporary_files
 from app_framework._internal.system.event_loops import create_runner, is_uvloop
 from app_framework._internal.wrong_names import explain_arguments, refuse_attribute
-from app_framework.boot.actuator import EndpointRegistry
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.config.app_properties import AppProperties
 from app_framework.boot.context import ApplicationContext
 from app_framework.boot.graph.scanning import read_scans

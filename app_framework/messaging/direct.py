@@ -30,8 +30,6 @@ ID_BYTES = 16
 TOKEN_BYTES = 32
 
 
-__all__ = ["BadTicketError", "DirectStreams", "TooManyTicketsError", "download_directly"]
-
 logger = logging.getLogger(__name__)
 
 MAGIC = b"AFD1"

@@ -17,5 +17,4 @@ from .pages import render_page as render_page
 from .properties import ServerProperties as ServerProperties
 from .route_sets import Direct as Direct, Later as Later, Routes as Routes
 from .serving.server import WebServer as WebServer
-from .studio import StudioItem as StudioItem, StudioSection as StudioSection
-from .studio.section import StudioPage as StudioPage
+from .studio.section import StudioItem as StudioItem, StudioPage as StudioPage, StudioSection as StudioSection

@@ -11,9 +11,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from app_framework.boot import Endpoint, EndpointRequest, EndpointResponse
-from app_framework.boot.actuator import EndpointRegistry
 from app_framework.boot.actuator.endpoint import UnknownNameError
 from app_framework.boot.actuator.endpoints import HealthEndpoint
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.errors import NoSuchNameError
 from app_framework.web.access import AccessCheck, access_of, principal_of
 from app_framework.web.application.paths import routed_path

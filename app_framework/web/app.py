@@ -15,7 +15,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from app_framework.boot import ApplicationContext, Lifecycle
-from app_framework.boot.actuator import EndpointRegistry, RouteMapping
+from app_framework.boot.actuator.mappings import RouteMapping
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.web.route_sets import Routes, list_asset_folders, prefixes_of
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from websockets.sync.client import connect
 
 from app_framework import Application
 from app_framework.boot import ApplicationContext
-from app_framework.boot.actuator import EndpointRegistry
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.management.health_service import HealthService
 from app_framework.mcp.tools import TOOL_DATA, TOOLS
 from app_framework.security.access_rule import WEBSOCKET

@@ -15,7 +15,7 @@ from app_framework.security.node_certificate import NodeCertificate
 from app_framework.web.app import WebApp
 from app_framework.web.properties import ServerProperties
 from app_framework.web.route_sets import Routes, import_later
-from app_framework.web.studio import StudioSection
+from app_framework.web.studio.section import StudioSection
 
 if TYPE_CHECKING:
     from app_framework.cluster.http.forwarder import DatabaseForwarder

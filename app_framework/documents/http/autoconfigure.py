@@ -26,7 +26,7 @@ from app_framework.security.access_rules import ONLY_READ_BY_POST
 from app_framework.security.lineage import Lineage
 from app_framework.web.app import WebApp
 from app_framework.web.route_sets import Direct, Later, Routes, import_later
-from app_framework.web.studio import StudioSection
+from app_framework.web.studio.section import StudioSection
 
 if TYPE_CHECKING:
     from fastapi import APIRouter

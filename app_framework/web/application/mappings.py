@@ -9,7 +9,7 @@ from fastapi.routing import iter_route_contexts
 from starlette.routing import WebSocketRoute
 from starlette.staticfiles import StaticFiles
 
-from app_framework.boot.actuator import RouteMapping
+from app_framework.boot.actuator.mappings import RouteMapping
 from app_framework.boot.origin import describe
 from app_framework.security.access_rule import ANYONE, WEBSOCKET
 from app_framework.security.access_rules import AccessRules

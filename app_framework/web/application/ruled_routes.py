@@ -26,7 +26,7 @@ from app_framework.web.route_sets import Later, Routes
 
 if TYPE_CHECKING:
     from app_framework.boot import Environment
-    from app_framework.boot.actuator import EndpointRegistry
+    from app_framework.boot.actuator.registry import EndpointRegistry
     from app_framework.web.application.ownership import Owners
     from app_framework.web.application.route_tree import OwnRoute
 

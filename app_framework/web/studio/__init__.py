@@ -3,9 +3,3 @@
 @bean
 def orders_section(self, orders: Orders) -> StudioSection: …      # a starter adds a section to the start page
 """
-
-from __future__ import annotations
-
-from app_framework.web.studio.section import StudioItem, StudioSection
-
-__all__ = ["StudioItem", "StudioSection"]

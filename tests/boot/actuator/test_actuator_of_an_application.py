@@ -20,16 +20,15 @@ from app_framework.boot import (
     component,
     configuration,
 )
-from app_framework.boot.actuator import (
+from app_framework.boot.actuator.endpoint import (
     Endpoint,
-    EndpointRegistry,
     EndpointRequest,
     EndpointResponse,
     InvalidBodyError,
-    RouteMapping,
-    RouteMappings,
     UnknownNameError,
 )
+from app_framework.boot.actuator.mappings import RouteMapping, RouteMappings
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.management.availability import Availability
 from app_framework.boot.management.health import Health, HealthIndicator
 from app_framework.boot.management.health_service import HealthService

@@ -6,21 +6,18 @@ import asyncio
 
 import pytest
 
-from app_framework.boot.actuator import (
+from app_framework.boot.actuator.endpoint import (
     Access,
     Endpoint,
-    EndpointAccess,
     EndpointError,
-    EndpointRegistry,
     EndpointRequest,
     EndpointResponse,
-    Exposure,
     InvalidBodyError,
     Show,
     UnknownNameError,
     WriteRefusedError,
 )
-from app_framework.boot.actuator.registry import DuplicateEndpointError
+from app_framework.boot.actuator.registry import DuplicateEndpointError, EndpointAccess, EndpointRegistry, Exposure
 from app_framework.boot.management.redaction import Redactor
 
 

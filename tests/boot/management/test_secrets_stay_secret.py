@@ -9,7 +9,8 @@ import logging
 import pytest
 
 from app_framework.boot import ConfigProperties, Field, SecretStr, auto_configuration, bean, component, on_property
-from app_framework.boot.actuator import EndpointError, EndpointRegistry, EndpointRequest, EndpointResponse
+from app_framework.boot.actuator.endpoint import EndpointError, EndpointRequest, EndpointResponse
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.management.health import Health, HealthIndicator
 from app_framework.boot.management.redaction import redacted_failure
 from app_framework.testing import ContextRunner

@@ -11,7 +11,8 @@ import pytest
 
 from app_framework import ApplicationContext, component, scheduled
 from app_framework._internal.clock import Clock, SystemClock
-from app_framework.boot.actuator import EndpointRegistry, EndpointRequest
+from app_framework.boot.actuator.endpoint import EndpointRequest
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.decorators import ScheduledMarker
 from app_framework.boot.events import Events, Ready
 from app_framework.boot.tasks.schedule import Schedule

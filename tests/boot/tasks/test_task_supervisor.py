@@ -11,7 +11,8 @@ import pytest
 
 from app_framework import TaskSupervisor, background_task, component
 from app_framework.boot import ApplicationContext
-from app_framework.boot.actuator import EndpointRegistry, EndpointRequest
+from app_framework.boot.actuator.endpoint import EndpointRequest
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.management.health import Status
 from app_framework.boot.management.health_service import HealthReport, HealthService
 from app_framework.boot.management.metrics import Metrics

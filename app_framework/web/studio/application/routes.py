@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from app_framework.boot import ApplicationContext
-from app_framework.boot.actuator import EndpointRegistry
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.boot.management.logs import LoggingSystem
 from app_framework.web.access import access_of
 from app_framework.web.pages import json_page, render_page

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from starlette.requests import Request
 
 from app_framework.boot import EndpointRequest
-from app_framework.boot.actuator import EndpointRegistry
+from app_framework.boot.actuator.registry import EndpointRegistry
 from app_framework.errors import ServiceUnavailableError
 from app_framework.security import ForbiddenError, UnauthenticatedError
 from app_framework.security.errors import MissingGroupError, RestrictedDataError

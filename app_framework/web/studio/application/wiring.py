@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
-from app_framework.boot.actuator import UnknownNameError
+from app_framework.boot.actuator.endpoint import UnknownNameError
 from app_framework.web.studio.application.formats import format_value
 from app_framework.web.studio.application.visit import Json, Visit, unwrap_context
 
