@@ -182,15 +182,13 @@ class ActuatorAutoConfiguration:
         self, context: ApplicationContext, info: InfoProperties, contributors: list[InfoContributor]
     ) -> InfoEndpoint:
         """Provide the ``info`` endpoint."""
-        from app_framework import __version__
-
         version = context.environment.get("app.version")
         application = {"name": context.application_name, "version": version, "node": context.node_name}
         starters = [
             {"name": line.name, "version": line.version, "enabled": line.on, "reason": line.reason}
             for line in context.starter_lines()
         ]
-        return InfoEndpoint(application, __version__, starters, info.info, contributors)
+        return InfoEndpoint(application, starters, info.info, contributors)
 
     @bean
     def beans_endpoint(self, context: ApplicationContext) -> BeansEndpoint:
@@ -254,9 +252,7 @@ class ActuatorAutoConfiguration:
     @bean
     def startup_endpoint(self, steps: StartupSteps) -> StartupEndpoint:
         """Provide the ``startup`` endpoint."""
-        from app_framework import __version__
-
-        return StartupEndpoint(steps, __version__)
+        return StartupEndpoint(steps)
 
     @bean
     def tasks_endpoint(self, supervisor: TaskSupervisor) -> TasksEndpoint:

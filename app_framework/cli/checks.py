@@ -95,31 +95,16 @@ def editable_folder(distribution: Distribution) -> Path | None:
     return Path(unquote(url.path)) if editable and url.scheme == "file" else None
 
 
-PYTHON_MIN = (3, 14)
-
-
-def installation_findings(distributions: Iterable[Distribution] | None = None) -> Iterator[Finding]:
-    """Check all installed distributions.
-
-    Args:
-        distributions: the installed distributions; by default those that this process can import.
-    """
-    found = list(importlib.metadata.distributions() if distributions is None else distributions)
+def installation_findings() -> Iterator[Finding]:
+    """Check all installed distributions."""
+    found = list(importlib.metadata.distributions())
     own = [distribution for distribution in found if ours(distribution)]
-    yield python_finding(sys.version_info[:2])
+    yield ok("python", f"{platform.python_version()} at {sys.executable}")
     yield framework_finding(own)
     yield from stale_findings(own)
     yield from duplicate_findings(own)
     yield from starter_findings(found)
     yield from library_findings(own)
-
-
-def python_finding(version: tuple[int, ...]) -> Finding:
-    """Check whether this version of Python is supported."""
-    wanted = ".".join(map(str, PYTHON_MIN))
-    if version < PYTHON_MIN:
-        return fail("python", f"{'.'.join(map(str, version))} is too old", f"Install Python {wanted} or newer.")
-    return ok("python", f"{platform.python_version()} at {sys.executable}")
 
 
 def framework_finding(own: Iterable[Distribution]) -> Finding:

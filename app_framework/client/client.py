@@ -207,10 +207,9 @@ class Client:
         nodes: list[dict[str, Any]] = self.cluster.status()["nodes"]
         return nodes
 
-    def read_cluster(self, timeout_s: float | None = None) -> dict[str, Any]:
+    def read_cluster(self) -> dict[str, Any]:
         """Return the body of `GET /api/cluster`, and remember the nodes in it."""
-        limit_s = self.timeout_s if timeout_s is None else timeout_s
-        view: dict[str, Any] = _json(BACKGROUND.run(self.failover.read_topology(limit_s)))
+        view: dict[str, Any] = _json(BACKGROUND.run(self.failover.read_topology(self.timeout_s)))
         return view
 
     def get_json(self, path: str, *, here: bool = False, timeout_s: float | None = None, first: str = "") -> Any:

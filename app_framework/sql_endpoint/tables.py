@@ -11,7 +11,6 @@ class CubeColumn:
 
     name: str
     type: str  # the type as in results: `int64`, `string`, `decimal(15,2)`; see `DataType.parse`
-    is_measure: bool
     description: str = ""
 
 

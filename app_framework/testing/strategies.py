@@ -147,7 +147,7 @@ def distributed_cubes(nodes_max: int = NODES_MAX, questions_max: int = QUERIES_M
         model = draw(models())
         found = draw(rows())
         copies = draw(st.sampled_from([1, 1, 1, 2]))
-        parts = draw(splits(found, model.distributing_column, nodes_max, copies))
+        parts = draw(splits(found, model.distributing, nodes_max, copies))
         # Copies of a row must always be equal, so with copies all rows are inserted at the start.
         later = tuple(draw(st.integers(0, len(part))) for part in parts) if copies == 1 else ()
         queries = draw(st.lists(questions(model), min_size=3, max_size=questions_max))
@@ -379,11 +379,6 @@ class GeneratedModel:
     def columns(self) -> Mapping[str, str]:
         """The types of the columns of the rows."""
         return COLUMNS
-
-    @property
-    def distributing_column(self) -> str:
-        """The column that the distributing level reads."""
-        return self.distributing
 
     @property
     def levels(self) -> list[str]:

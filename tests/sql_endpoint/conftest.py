@@ -10,12 +10,12 @@ from app_framework.sql_endpoint.typing.dialect import parse, sql_of
 NYC = CubeTable(
     "nyc",
     (
-        CubeColumn("origin", "string", False),
-        CubeColumn("month", "int64", False),
-        CubeColumn("day", "date", False),
-        CubeColumn("flights", "int64", True, "Number of flights"),
-        CubeColumn("avg_delay", "double", True),
-        CubeColumn("share", "decimal(15,2)", True),
+        CubeColumn("origin", "string"),
+        CubeColumn("month", "int64"),
+        CubeColumn("day", "date"),
+        CubeColumn("flights", "int64", "Number of flights"),
+        CubeColumn("avg_delay", "double"),
+        CubeColumn("share", "decimal(15,2)"),
     ),
     "Flights from New York",
 )

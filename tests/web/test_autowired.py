@@ -14,7 +14,7 @@ from starlette.responses import StreamingResponse
 from app_framework.boot import ConfigProperties, Field, Lazy, Named, bean, component
 from app_framework.testing import AsyncClient, Client, ContextRunner
 from app_framework.web import Autowired, WebApp
-from app_framework.web.autowired import autowired_types
+from app_framework.web.autowired import requirements_of
 
 pytestmark = pytest.mark.slow
 
@@ -170,7 +170,7 @@ def test_what_handlers_ask_for_can_be_read_from_routers() -> None:
     """Routers inside routers included."""
     outer = APIRouter()
     outer.include_router(router, prefix="/v1")
-    found = {handler.rpartition(".")[2]: wanted for wanted, handler, _ in autowired_types([outer])}
+    found = {each.asker.rpartition(".")[2]: each.parameter.type for each in requirements_of([outer])}
     assert found["greet"] is Greeter
     assert found["greet_loudly"] is Greeter
     assert found["converse"] is Greeter

@@ -15,7 +15,7 @@ from fastapi.testclient import TestClient
 from starlette.datastructures import MutableHeaders
 
 from app_framework import Application, Autowired, Clock
-from app_framework.boot.management.log_context import LogOwner, log_owner
+from app_framework.boot.management.log_context import LogOwner, set_log_owner
 from app_framework.boot.management.logs import LoggingSystem
 from app_framework.errors import FrameworkError
 from app_framework.web.asgi import asgi_app
@@ -87,8 +87,8 @@ def test_workers_follow_the_rotation_of_a_shared_file(tmp_path: Path) -> None:
     for each in workers:
         each.start()
     for number in range(40):
-        with log_owner(workers[number % 2].owner):
-            logging.getLogger("shop").info("%d", number)
+        set_log_owner(workers[number % 2].owner)
+        logging.getLogger("shop").info("%d", number)
     for each in workers:
         each.stop()
     lines = [line for file in sorted(tmp_path.glob("log*"), reverse=True) for line in file.read_text().splitlines()]

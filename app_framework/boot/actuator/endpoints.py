@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Mapping
 
+from app_framework import __version__
 from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework.boot.actuator.endpoint import (
     Endpoint,
@@ -411,13 +412,12 @@ class StartupEndpoint(Endpoint):
 
     id = "startup"
 
-    def __init__(self, steps: StartupSteps, framework_version: str) -> None:
+    def __init__(self, steps: StartupSteps) -> None:
         self._steps = steps
-        self._framework_version = framework_version
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return the steps."""
-        return EndpointResponse({"frameworkVersion": self._framework_version, "timeline": self._steps.to_json()})
+        return EndpointResponse({"frameworkVersion": __version__, "timeline": self._steps.to_json()})
 
 
 class TasksEndpoint(Endpoint):
@@ -425,13 +425,12 @@ class TasksEndpoint(Endpoint):
 
     id = "tasks"
 
-    def __init__(self, supervisor: TaskSupervisor | None = None) -> None:
+    def __init__(self, supervisor: TaskSupervisor) -> None:
         self._supervisor = supervisor
 
     async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return the tasks. This runs on the event loop, because the tasks of the current loop are shown."""
-        supervised = self._supervisor.tasks if self._supervisor is not None else []
-        background = [{"name": task.name, **task.to_json()} for task in supervised]
+        background = [{"name": task.name, **task.to_json()} for task in self._supervisor.tasks]
         return EndpointResponse({"background": background, **describe_tasks(), **describe_threads()})
 
 

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from typing import Protocol, runtime_checkable
 
+from app_framework import __version__
 from app_framework._internal.system.machine import processors
 from app_framework.boot.actuator.endpoint import Endpoint, EndpointRequest, EndpointResponse
 
@@ -25,7 +26,6 @@ class InfoEndpoint(Endpoint):
 
     Args:
         application: name and version of the application, and the name of the node.
-        framework_version: the version of app-framework.
         starters: the installed starters, as JSON.
         configured: the values below ``info``.
         contributors: components that add sections. Later ones override earlier ones.
@@ -36,13 +36,11 @@ class InfoEndpoint(Endpoint):
     def __init__(
         self,
         application: Mapping[str, object],
-        framework_version: str,
         starters: Iterable[Mapping[str, object]] = (),
         configured: Mapping[str, object] | None = None,
         contributors: Iterable[InfoContributor] = (),
     ) -> None:
         self._application = application
-        self._framework_version = framework_version
         self._starters = [dict(starter) for starter in starters]
         self._configured = dict(configured or {})
         self._contributors = tuple(contributors)
@@ -51,7 +49,7 @@ class InfoEndpoint(Endpoint):
         """Return all sections."""
         sections: dict[str, object] = {
             "app": dict(self._application),
-            "framework": {"name": "app-framework", "version": self._framework_version},
+            "framework": {"name": "app-framework", "version": __version__},
             "python": {"version": platform.python_version(), "implementation": sys.implementation.name},
             "os": {"name": platform.system(), "version": platform.release(), "arch": platform.machine()},
             "process": {"pid": os.getpid(), "parentPid": os.getppid(), "cpus": processors()},

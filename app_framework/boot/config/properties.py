@@ -214,8 +214,8 @@ def _never_negative(value: timedelta) -> timedelta:
     return value
 
 
-def _make_text_schema(pattern: str | None = None) -> WithJsonSchema:
-    return WithJsonSchema({"type": "string"} | ({"pattern": pattern} if pattern else {}))
+def _make_text_schema() -> WithJsonSchema:
+    return WithJsonSchema({"type": "string"})
 
 
 _duration: Callable[[object], object] = parse_duration

@@ -519,21 +519,18 @@ def _describe_unknown(key: str, shape: Shape, path: KeyPath, origin: Origin | No
     return ConfigProblem("unknown-key", message, origin, near, action, key=dotted((*path, key)))
 
 
-def unknown_section(
-    key: str, root: Shape, origin: Origin | None, starters: Mapping[str, str] = KNOWN_STARTERS
-) -> ConfigProblem:
+def unknown_section(key: str, root: Shape, origin: Origin | None) -> ConfigProblem:
     """Return the problem for a top-level key that no installed starter and no component claims."""
-    distribution = starters.get(key)
+    distribution = KNOWN_STARTERS.get(key)
     if distribution:
         return describe_unowned(key, distribution, origin)
     near = near_matches(key, root.fields) or _elsewhere(key, root)
-    absent = () if near else tuple(name for name in starters if edit_distance(key, name, 1) <= 1)
+    absent = () if near else tuple(name for name in KNOWN_STARTERS if edit_distance(key, name, 1) <= 1)
     if near:
         action = f"Write '{near[0]}' instead of '{key}'."
     elif absent:
-        action = (
-            f"Write '{absent[0]}' instead of '{key}', and install its owner: {install_command(starters[absent[0]])}"
-        )
+        command = install_command(KNOWN_STARTERS[absent[0]])
+        action = f"Write '{absent[0]}' instead of '{key}', and install its owner: {command}"
     else:
         action = (
             f"Remove the section '{key}', install the starter that owns it, or declare it in a ConfigProperties class "

@@ -69,9 +69,7 @@ def groups_of(
 
 def whole_of(settings: HealthEndpointProperties) -> HealthGroup:
     """Return the settings for combining all indicators into the overall status."""
-    return HealthGroup(
-        status_order=_get_status_order(settings.status), http_statuses=_map_http_statuses(settings.status)
-    )
+    return HealthGroup(status_order=tuple(settings.status.order), http_statuses=_map_http_statuses(settings.status))
 
 
 def indicator_settings(
@@ -106,16 +104,12 @@ def _build_group(name: str, group: HealthGroupProperties, whole: StatusPropertie
     return HealthGroup(
         include=tuple(include),
         exclude=tuple(group.exclude),
-        status_order=_get_status_order(status),
+        status_order=tuple(status.order),
         http_statuses=_map_http_statuses(status),
         show_details=group.show_details,
         show_components=group.show_components,
         roles=None if group.roles is None else frozenset(group.roles),
     )
-
-
-def _get_status_order(status: StatusProperties) -> tuple[Status, ...]:
-    return tuple(status.order)
 
 
 def _map_http_statuses(status: StatusProperties) -> dict[Status, int]:

@@ -6,8 +6,7 @@ Both are stored in context variables, which tasks and `asyncio.to_thread` calls 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from contextvars import ContextVar, Token
 from dataclasses import dataclass
 
@@ -37,16 +36,6 @@ def current_log_owner() -> LogOwner | None:
 def set_log_owner(owner: LogOwner | None) -> None:
     """Set the application for which the current task, and every task that it starts, runs from now on."""
     _OWNER.set(owner)
-
-
-@contextmanager
-def log_owner(owner: LogOwner | None) -> Iterator[None]:
-    """Run the body of the ``with`` for `owner`, or for no application."""
-    token = _OWNER.set(owner)
-    try:
-        yield
-    finally:
-        _OWNER.reset(token)
 
 
 def request_log_context(

@@ -84,13 +84,13 @@ def write_imports(code: str) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def write_expression(expression: PortableSql, function: str = "sa.text") -> str:
+def write_expression(expression: PortableSql) -> str:
     """Return the code of an expression."""
     if expression.code:
         return expression.code
     if expression.postgresql != expression.sqlite:
         return write_call("DialectSql", postgresql=repr(expression.postgresql), sqlite=repr(expression.sqlite))
-    return f"{function}({escape_colons(expression.sqlite) if function == 'sa.text' else expression.sqlite!r})"
+    return f"sa.text({escape_colons(expression.sqlite)!r})"
 
 
 def write_default(default: PortableSql | None) -> str | None:

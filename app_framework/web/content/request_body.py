@@ -59,11 +59,7 @@ async def parsed(body: bytes, parse: Callable[[bytes], T]) -> T:
 
 
 class FieldError(ValueError):
-    """Raised by a validator with its own sentence. The response names the checked place, or `field` below it."""
-
-    def __init__(self, reason: str, field: str = "") -> None:
-        super().__init__(reason)
-        self.field = field
+    """Raised by a validator with its own sentence. The response names the checked place."""
 
 
 class RequestBody(BaseModel):
@@ -161,12 +157,10 @@ def _list_errors(error: ValidationError, document: object, model: type[RequestBo
         if path in seen:  # each alternative of a union has its own errors
             continue
         seen.add(path)
-        if isinstance(own := entry.get("ctx", {}).get("error"), FieldError) and own.field:
-            path = (*path, own.field)
         field = "".join(model.place_format.format(step) if isinstance(step, int) else f".{step}" for step in path)
         field = field.removeprefix(".") or "body"
         match entry["type"]:
-            case "value_error" if isinstance(own, FieldError):
+            case "value_error" if isinstance(own := entry.get("ctx", {}).get("error"), FieldError):
                 yield InvalidBodyError(str(own), field=field)
             case "extra_forbidden":
                 _, _, parent = _place(entry["loc"][:-1], document, schema)

@@ -17,9 +17,9 @@ import pytest
 
 from app_framework.boot.management.log_context import (
     LogOwner,
-    log_owner,
     request_log_context,
     reset_request_log_context,
+    set_log_owner,
 )
 from app_framework.boot.management.log_process import LevelTable
 from app_framework.boot.management.log_repeats import RepeatFilter
@@ -270,16 +270,16 @@ def test_two_applications_in_one_process_get_their_own_records(capsys: pytest.Ca
     second.start()
 
     async def speak(owner: LogOwner) -> None:
-        with log_owner(owner):
-            log.debug("debug shop-secret bank-secret")
-            log.info("info shop-secret bank-secret")
+        set_log_owner(owner)
+        log.debug("debug shop-secret bank-secret")
+        log.info("info shop-secret bank-secret")
 
     async def story() -> None:
         await asyncio.gather(speak(OWNER), speak(bank))
 
     asyncio.run(story())
-    with log_owner(None):
-        log.info("nobody's")
+    set_log_owner(None)
+    log.info("nobody's")
     second.stop()
     first.stop()
     assert [line.partition("[")[2] for line in lines(capsys)] == [

@@ -23,7 +23,6 @@ from app_framework.cli.checks import (
     framework_finding,
     library_findings,
     network_disk_findings,
-    python_finding,
     stale_findings,
     starter_findings,
     time_zone_finding,
@@ -91,11 +90,6 @@ def test_a_port_in_use_names_its_owner(af: Af, folder: Path) -> None:
     assert done.exit_code == 1
     assert "is in use by" in done.stdout
     assert "--server.port=0" in done.stdout
-
-
-def test_an_old_python_is_refused() -> None:
-    assert python_finding((3, 13)).level is Severity.FAIL
-    assert python_finding((3, 15)).level is Severity.OK
 
 
 def test_the_framework_that_runs_is_the_one_that_is_installed(tmp_path: Path) -> None:

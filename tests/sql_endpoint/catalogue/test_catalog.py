@@ -9,7 +9,7 @@ from app_framework.sql_endpoint.typing.dialect import parse, sql_of
 from app_framework.sql_endpoint.typing.expressions import StatementParameters
 from app_framework.sql_endpoint.typing.sql_types import INT8
 
-SALES = CubeTable("sales", (CubeColumn("city", "string", False), CubeColumn("revenue", "decimal(15,2)", True)))
+SALES = CubeTable("sales", (CubeColumn("city", "string"), CubeColumn("revenue", "decimal(15,2)")))
 
 
 @pytest.mark.slow
