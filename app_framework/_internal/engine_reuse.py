@@ -13,8 +13,5 @@ REUSES_ENGINES: ContextVar[bool] = ContextVar("reuses engines")
 @contextmanager
 def reusing_engines(*, enabled: bool = True) -> Iterator[None]:
     """Set the switch for a block and the tasks that it starts, unless a block around this one has set it."""
-    before = REUSES_ENGINES.set(REUSES_ENGINES.get(enabled))
-    try:
+    with REUSES_ENGINES.set(REUSES_ENGINES.get(enabled)):
         yield
-    finally:
-        REUSES_ENGINES.reset(before)

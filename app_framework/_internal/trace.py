@@ -44,13 +44,8 @@ def with_traceparent(value: str | None, state: str | None = None) -> Iterator[No
     if not value or not is_traceparent(value):
         yield
         return
-    token = _current.set(value)
-    state_token = _state.set((state or "")[:STATE_CHARS_MAX])
-    try:
+    with _current.set(value), _state.set((state or "")[:STATE_CHARS_MAX]):
         yield
-    finally:
-        _current.reset(token)
-        _state.reset(state_token)
 
 
 def enter_traceparent(value: str, state: str | None = None) -> None:

@@ -93,11 +93,8 @@ def start_for_caller[T](work: Coroutine[Any, Any, T], name: str) -> asyncio.Task
 @contextmanager
 def hold_up_others() -> Iterator[None]:
     """Let the running code use the reserve of a pool, because holders of connections may be waiting for it."""
-    token = _HOLDS_UP_OTHERS.set(True)
-    try:
+    with _HOLDS_UP_OTHERS.set(True):
         yield
-    finally:
-        _HOLDS_UP_OTHERS.reset(token)
 
 
 def _find_task() -> asyncio.Task[Any] | None:

@@ -80,8 +80,7 @@ class ProgramExit:
             return
         limit = threading.Timer(EXIT_HANDLERS_S, os._exit, (self._code,))
         limit.daemon = True
-        with contextlib.suppress(RuntimeError):  # some releases of Python 3.12 start no thread during the exit
-            limit.start()
+        limit.start()
         atexit._run_exitfuncs()
         exit_now(self._code)
 

@@ -50,7 +50,7 @@ def is_alias(hint: Any) -> bool:
 
 def is_union(hint: Any) -> bool:
     """Return whether a hint is ``A | B``, in any spelling."""
-    return get_origin(hint) in (Union, types.UnionType)
+    return get_origin(hint) is Union
 
 
 def alternatives(hint: Any, depth: int = 0) -> tuple[Any, ...]:

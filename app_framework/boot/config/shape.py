@@ -5,7 +5,6 @@ Keys of model fields become kebab-case (``joinTimeout`` is ``join-timeout``). Ke
 
 from __future__ import annotations
 
-import types
 from collections.abc import Iterable, Mapping, Sequence, Set as AbstractSet
 from dataclasses import dataclass, field, fields, is_dataclass, replace
 from decimal import Decimal
@@ -239,7 +238,7 @@ def _build_shape(annotation: object) -> Shape:
     arguments = get_args(annotation)
     if origin is Annotated:
         return shape_of(arguments[0], *arguments[1:])
-    if origin in (Union, types.UnionType):
+    if origin is Union:
         return _build_union_shape(arguments) or ANYTHING
     if annotation is None or annotation is type(None):
         return Shape(optional=True)

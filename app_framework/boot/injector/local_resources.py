@@ -58,11 +58,8 @@ class LocalResources:
             token.var.reset(token)
             if is_closed:  # by the library's `Closing`
                 return
-        outer = token.var.set(self._states[resource])
-        try:
+        with token.var.set(self._states[resource]):
             closing = resource.shutdown()
-        finally:
-            token.var.reset(outer)
         if asyncio.iscoroutine(closing):
             await uninterrupted(asyncio.create_task(closing, name="end of a resource"))
 

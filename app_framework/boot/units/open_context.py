@@ -140,11 +140,10 @@ class OpenContext(ApplicationContext):
         if name in self._creating:
             raise FrameworkError(f"component {name!r} is looked up while it is being created")
         self._creating.add(name)
-        token = _factory.set(name)
         try:
-            yield
+            with _factory.set(name):
+                yield
         finally:
-            _factory.reset(token)
             self._creating.remove(name)
 
     def _list_missing(self, names: Iterable[str]) -> list[str]:

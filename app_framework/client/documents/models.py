@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import types
 import typing
 from collections.abc import Mapping, Sequence
 from datetime import date, datetime, time, timedelta
@@ -91,7 +90,7 @@ def _has_id(kind: type) -> bool:
         raise DocumentTypeError(
             f"{kind.__name__} cannot be the class of documents: {error}; define the classes of its fields in the module"
         ) from None
-    return hint is str or (typing.get_origin(hint) in (typing.Union, types.UnionType) and str in typing.get_args(hint))
+    return hint is str or (typing.get_origin(hint) is typing.Union and str in typing.get_args(hint))
 
 
 def collection_of(kind: type) -> str:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, fields
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from types import NoneType, UnionType
+from types import NoneType
 from typing import TYPE_CHECKING, Any, Literal, Union, get_args, get_origin
 from urllib.parse import parse_qsl
 from uuid import UUID
@@ -133,7 +133,7 @@ def _is_plain(field: ModelField) -> bool:
 
 def _is_immutable(annotation: object) -> bool:
     origin = get_origin(annotation)
-    if origin in (Union, UnionType):
+    if origin is Union:
         return all(map(_is_immutable, get_args(annotation)))
     is_enum = origin is None and isinstance(annotation, type) and issubclass(annotation, Enum)
     return is_enum or origin is Literal or annotation in _IMMUTABLE_TYPES
