@@ -111,6 +111,7 @@ class LateStartError(ServiceUnavailableError):
         return f"{self.error}{f': {error_text(cause)}' if cause else ''}"
 
 
+@dataclass(eq=False)
 class StartTimeoutError(FrameworkError):
     """Raised when the application does not start in time.
 
@@ -121,18 +122,10 @@ class StartTimeoutError(FrameworkError):
         slowest: the components that took most of the time, with their seconds.
     """
 
-    def __init__(
-        self,
-        definition: Definition,
-        timeout_s: float,
-        pending: tuple[str, ...],
-        slowest: tuple[tuple[Definition, float], ...] = (),
-    ) -> None:
-        self.definition = definition
-        self.timeout_s = timeout_s
-        self.pending = pending
-        self.slowest = slowest
-        super().__init__(definition.name, timeout_s)
+    definition: Definition
+    timeout_s: float
+    pending: tuple[str, ...]
+    slowest: tuple[tuple[Definition, float], ...] = ()
 
     def __str__(self) -> str:
         return f"component {self.definition.name!r} was not ready after {self.timeout_s:g} s"

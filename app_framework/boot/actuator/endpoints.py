@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 
 from app_framework import __version__
 from app_framework._internal.concurrency.late_imports import import_in_thread
@@ -36,28 +37,20 @@ from app_framework.boot.tasks.task_supervisor import TaskSupervisor
 Path = tuple[str | int, ...]
 
 
+@dataclass(eq=False, repr=False)
 class EnvEndpoint(Endpoint):
-    """Shows the configuration sources, the strongest first, or with ``?by=key`` the values of each key.
-
-    Args:
-        environment: the configuration.
-        show_values: which callers see values.
-        roles: the roles that authorize callers; empty for every authenticated caller.
-    """
+    """Shows the configuration sources, the strongest first, or with ``?by=key`` the values of each key."""
 
     id = "env"
     selectors = "key"
 
-    def __init__(
-        self, environment: Environment, show_values: Show = Show.NEVER, roles: frozenset[str] = frozenset()
-    ) -> None:
-        self._environment = environment
-        self._show_values = show_values
-        self._roles = roles
+    environment: Environment
+    show_values: Show  # which callers see values
+    roles: frozenset[str]  # the roles that authorize callers; empty for every authenticated caller
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all sources, or all settings of one key."""
-        shown = request.may_see(self._show_values, self._roles)
+        shown = request.may_see(self.show_values, self.roles)
         if request.selector:
             return EndpointResponse(self._profiles() | self._one(request.selector, shown))
         if "by" in request.query:
@@ -72,19 +65,19 @@ class EnvEndpoint(Endpoint):
                     for key, value, origin in source.entries()
                 },
             }
-            for source in self._environment.sources
+            for source in self.environment.sources
         ]
         return EndpointResponse(self._profiles() | {"propertySources": sources})
 
     def _profiles(self) -> dict[str, object]:
         return {
-            "activeProfiles": list(self._environment.active_profiles),
-            "defaultProfiles": list(self._environment.default_profiles),
+            "activeProfiles": list(self.environment.active_profiles),
+            "defaultProfiles": list(self.environment.default_profiles),
         }
 
     def _group_by_key(self, shown: bool) -> dict[str, object]:
         """Return the values of each key: the one that applies, and then those that it overrides."""
-        sources = {source.name for source in self._environment.sources}
+        sources = {source.name for source in self.environment.sources}
         return {
             key: [
                 {
@@ -95,12 +88,12 @@ class EnvEndpoint(Endpoint):
                 }
                 for setting in settings
             ]
-            for key, settings in sorted(self._environment.explain_all().items())
+            for key, settings in sorted(self.environment.explain_all().items())
         }
 
     def _one(self, key: str, shown: bool) -> dict[str, object]:
         try:
-            settings = self._environment.explain(key)
+            settings = self.environment.explain(key)
         except UnknownPropertyError as error:
             raise UnknownNameError("property", key, error.near) from error
         if not settings:
@@ -119,49 +112,36 @@ class EnvEndpoint(Endpoint):
         }
 
     def _value(self, key: str, value: object, shown: bool) -> object:
-        return _mask_unless_shown(self._environment.mask(key, value), shown)
+        return _mask_unless_shown(self.environment.mask(key, value), shown)
 
 
+@dataclass(eq=False, repr=False)
 class ConfigPropsEndpoint(Endpoint):
-    """Shows the property models with their values.
-
-    Args:
-        application: the application's name.
-        environment: the configuration.
-        show_values: which callers see values.
-        roles: the roles that authorize callers; empty for every authenticated caller.
-    """
+    """Shows the property models with their values."""
 
     id = "configprops"
     selectors = "prefix"
 
-    def __init__(
-        self,
-        application: str,
-        environment: Environment,
-        show_values: Show = Show.NEVER,
-        roles: frozenset[str] = frozenset(),
-    ) -> None:
-        self._application = application
-        self._environment = environment
-        self._show_values = show_values
-        self._roles = roles
+    application: str  # the application's name
+    environment: Environment
+    show_values: Show  # which callers see values
+    roles: frozenset[str]  # the roles that authorize callers; empty for every authenticated caller
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all models, or those with one prefix."""
-        shown = request.may_see(self._show_values, self._roles)
+        shown = request.may_see(self.show_values, self.roles)
         wanted = request.selector
-        models = [model for model in self._environment.models if wanted is None or _is_below(model, wanted)]
+        models = [model for model in self.environment.models if wanted is None or _is_below(model, wanted)]
         if wanted and not models:
-            known = (prefix_of(model) for model in self._environment.models)
+            known = (prefix_of(model) for model in self.environment.models)
             raise UnknownNameError("prefix", wanted, known)
         beans = {_make_bean_name(model): described for model in models if (described := self._model(model, shown))}
-        return EndpointResponse({"contexts": {self._application: {"beans": beans}}})
+        return EndpointResponse({"contexts": {self.application: {"beans": beans}}})
 
     def _model(self, model: type[ConfigProperties], shown: bool) -> dict[str, object]:
         """Return the properties of one model, or nothing if a required one is not set."""
         try:
-            properties = self._environment.bind(model)
+            properties = self.environment.bind(model)
         except ConfigurationError:
             return {}
         try:
@@ -173,17 +153,17 @@ class ConfigPropsEndpoint(Endpoint):
         return {
             "prefix": prefix,
             "properties": _replace_leaves(
-                bound, path, lambda value, at: _mask_unless_shown(self._environment.mask(at, value), shown)
+                bound, path, lambda value, at: _mask_unless_shown(self.environment.mask(at, value), shown)
             ),
             "inputs": _replace_leaves(bound, path, lambda _, at: self._input(at, shown)),
         }
 
     def _input(self, path: Path, shown: bool) -> object:
         """Return a configured value as written, with its origin. Defaults are left out."""
-        if not self._environment.contains(path):
+        if not self.environment.contains(path):
             return {}
-        written = self._environment.mask(path, self._environment.get(path))
-        return {"value": _mask_unless_shown(written, shown), "origin": str(self._environment.origin(path))}
+        written = self.environment.mask(path, self.environment.get(path))
+        return {"value": _mask_unless_shown(written, shown), "origin": str(self.environment.origin(path))}
 
 
 def _replace_leaves(value: object, path: Path, replace: Callable[[object, Path], object]) -> object:
@@ -210,30 +190,17 @@ def _make_bean_name(model: type[ConfigProperties]) -> str:
     return f"{prefix_of(model)}-{model.__module__}.{model.__qualname__}"
 
 
+@dataclass(eq=False, repr=False)
 class HealthEndpoint(Endpoint):
-    """Shows the results of the health service: the status to everybody, the rest to callers whom the settings allow.
-
-    Args:
-        service: the health service.
-        show_details: which callers see details.
-        show_components: which callers see components; None for the same as details.
-        roles: the roles that authorize callers; empty for every authenticated caller.
-    """
+    """Shows the results of the health service: the status to everybody, the rest to callers whom the settings allow."""
 
     id = "health"
     selectors = "path"
 
-    def __init__(
-        self,
-        service: HealthService,
-        show_details: Show = Show.NEVER,
-        show_components: Show | None = None,
-        roles: frozenset[str] = frozenset(),
-    ) -> None:
-        self.service = service
-        self._show_details = show_details
-        self._show_components = show_components
-        self._roles = roles
+    service: HealthService
+    show_details: Show  # which callers see details
+    show_components: Show | None  # which callers see components; None for the same as details
+    roles: frozenset[str]  # the roles that authorize callers; empty for every authenticated caller
 
     async def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return the overall health, or that of ``{indicator}``, ``{group}`` or ``{group}/{indicator}``."""
@@ -253,9 +220,9 @@ class HealthEndpoint(Endpoint):
 
     def _visible(self, request: EndpointRequest, group: HealthGroup) -> tuple[bool, bool]:
         """Return whether this caller sees details, and whether components, of this group."""
-        roles = self._roles if group.roles is None else group.roles
-        show_details = self._show_details if group.show_details is None else Show(group.show_details)
-        own_components = self._show_components if group.show_components is None else Show(group.show_components)
+        roles = self.roles if group.roles is None else group.roles
+        show_details = self.show_details if group.show_details is None else Show(group.show_details)
+        own_components = self.show_components if group.show_components is None else Show(group.show_components)
         show_components = show_details if own_components is None else own_components
         return request.may_see(show_details, roles), request.may_see(show_components, roles)
 

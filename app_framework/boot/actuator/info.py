@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import platform
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from app_framework import __version__
@@ -21,41 +22,28 @@ class InfoContributor(Protocol):
         """Return the sections by name."""
 
 
+@dataclass(eq=False, repr=False)
 class InfoEndpoint(Endpoint):
-    """Shows application, framework, Python, machine and process, followed by ``info.*`` and the contributors' sections.
-
-    Args:
-        application: name and version of the application, and the name of the node.
-        starters: the installed starters, as JSON.
-        configured: the values below ``info``.
-        contributors: components that add sections. Later ones override earlier ones.
-    """
+    """Shows application, framework, Python, machine and process, then ``info.*`` and the contributors' sections."""
 
     id = "info"
 
-    def __init__(
-        self,
-        application: Mapping[str, object],
-        starters: Iterable[Mapping[str, object]] = (),
-        configured: Mapping[str, object] | None = None,
-        contributors: Iterable[InfoContributor] = (),
-    ) -> None:
-        self._application = application
-        self._starters = [dict(starter) for starter in starters]
-        self._configured = dict(configured or {})
-        self._contributors = tuple(contributors)
+    application: Mapping[str, object]  # name and version of the application, and the name of the node
+    starters: Sequence[Mapping[str, object]]  # the installed starters, as JSON
+    configured: Mapping[str, object]  # the values below ``info``
+    contributors: Sequence[InfoContributor]  # components that add sections. Later ones override earlier ones.
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all sections."""
         sections: dict[str, object] = {
-            "app": dict(self._application),
+            "app": dict(self.application),
             "framework": {"name": "app-framework", "version": __version__},
             "python": {"version": platform.python_version(), "implementation": sys.implementation.name},
             "os": {"name": platform.system(), "version": platform.release(), "arch": platform.machine()},
             "process": {"pid": os.getpid(), "parentPid": os.getppid(), "cpus": processors()},
-            "starters": self._starters,
-            **self._configured,
+            "starters": self.starters,
+            **self.configured,
         }
-        for contributor in self._contributors:
+        for contributor in self.contributors:
             sections.update(contributor.info())
         return EndpointResponse(sections)

@@ -1,6 +1,6 @@
 """Meters: counters, histograms, timers and gauges that store their own values.
 
->>> orders = Counter("orders", labels=("kind",))
+>>> orders = Counter("orders", label_names=("kind",))
 >>> orders.add(2, "books")
 >>> list(orders.samples())
 [Sample(statistic='COUNT', value=2.0, labels={'kind': 'books'})]
@@ -48,25 +48,16 @@ class Sample:
     labels: Mapping[str, str]
 
 
+@dataclass(eq=False, repr=False)
 class Meter:
-    """The common part of all meters.
-
-    Args:
-        name: the name with dots, in lower case: ``cube.query``.
-        description: one sentence.
-        labels: the names of the labels, in the order in which their values are passed.
-        unit: ``seconds``, ``bytes`` …; None for a plain count.
-    """
+    """The common part of all meters."""
 
     kind = "meter"
 
-    def __init__(
-        self, name: str, description: str = "", *, labels: Sequence[str] = (), unit: str | None = None
-    ) -> None:
-        self.name = name
-        self.description = description
-        self.label_names = tuple(labels)
-        self.unit = unit
+    name: str  # with dots, in lower case: ``cube.query``
+    description: str = ""  # one sentence
+    label_names: Labels = ()  # in the order in which their values are passed
+    unit: str | None = None  # ``seconds``, ``bytes`` …; None for a plain count
 
     def samples(self) -> Iterator[Sample]:
         """Yield all values of the meter."""
@@ -76,20 +67,13 @@ class Meter:
         return f"<{type(self).__name__} {self.name}{list(self.label_names)}>"
 
 
+@dataclass(eq=False, repr=False)
 class _Series(Meter):
     """A meter with separate values for each label set."""
 
-    def __init__(
-        self,
-        name: str,
-        description: str = "",
-        *,
-        labels: Sequence[str] = (),
-        unit: str | None = None,
-        series_max: int = SERIES_MAX,
-    ) -> None:
-        super().__init__(name, description, labels=labels, unit=unit)
-        self._series_max = series_max
+    series_max: int = SERIES_MAX
+
+    def __post_init__(self) -> None:
         self._lock = threading.Lock()
         self._full = False
 
@@ -97,14 +81,14 @@ class _Series(Meter):
         """Return the label set to count: `labels`, or ``other`` beyond the limit. The caller holds the lock."""
         if len(labels) != len(self.label_names):
             raise MeterConflictError(self.name, f"takes the labels {list(self.label_names)}, got {list(labels)}")
-        if len(cells) < self._series_max or not labels:
+        if len(cells) < self.series_max or not labels:
             return labels
         if not self._full:
             self._full = True
             _log.warning(
                 "the meter %s has %d label sets; further ones count as %r (management.metrics.max-series)",
                 self.name,
-                self._series_max,
+                self.series_max,
                 OTHER,
             )
         return (OTHER,) * len(labels)
@@ -118,18 +102,10 @@ class Counter(_Series):
 
     kind = "counter"
 
-    def __init__(
-        self,
-        name: str,
-        description: str = "",
-        *,
-        labels: Sequence[str] = (),
-        unit: str | None = None,
-        series_max: int = SERIES_MAX,
-    ) -> None:
-        super().__init__(name, description, labels=labels, unit=unit, series_max=series_max)
+    def __post_init__(self) -> None:
+        super().__post_init__()
         # Without labels there is a single value, which exists from the beginning.
-        self._cells: dict[Labels, float] = {} if labels else {(): 0.0}
+        self._cells: dict[Labels, float] = {} if self.label_names else {(): 0.0}
 
     def add(self, amount: float = 1.0, *labels: str) -> None:
         """Add `amount`, which must not be negative."""
@@ -148,24 +124,18 @@ class Counter(_Series):
             yield Sample("COUNT", value, self._named(labels))
 
 
+@dataclass(eq=False, repr=False)
 class Histogram(_Series):
     """The distribution of values: count, sum, maximum, and the number of values up to each bucket bound."""
 
     kind = "histogram"
     _total = "TOTAL"
 
-    def __init__(
-        self,
-        name: str,
-        description: str = "",
-        *,
-        labels: Sequence[str] = (),
-        unit: str | None = None,
-        series_max: int = SERIES_MAX,
-        bounds: Sequence[float] = (),
-    ) -> None:
-        super().__init__(name, description, labels=labels, unit=unit, series_max=series_max)
-        self.bounds = tuple(sorted(set(bounds)))
+    bounds: Sequence[float] = ()
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.bounds = tuple(sorted(set(self.bounds)))
         self._cells: dict[Labels, _Distribution] = {}
 
     def record(self, value: float, *labels: str) -> None:
@@ -235,15 +205,13 @@ class _Distribution:
         self._since_s = now_s
 
 
+@dataclass(eq=False, repr=False)
 class Gauge(Meter):
     """Values that are read on demand, with one callback per label set."""
 
     kind = "gauge"
 
-    def __init__(
-        self, name: str, description: str = "", *, labels: Sequence[str] = (), unit: str | None = None
-    ) -> None:
-        super().__init__(name, description, labels=labels, unit=unit)
+    def __post_init__(self) -> None:
         self._lock = threading.Lock()
         self._reads: dict[Labels, Callable[[], float | None]] = {}
 

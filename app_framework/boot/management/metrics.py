@@ -60,14 +60,11 @@ class Metrics:
         self, name: str, description: str = "", *, labels: Sequence[str] = (), unit: str | None = None
     ) -> Counter:
         """Return the counter with this name. Count with ``.add(1, *label_values)``."""
-        return self._meter(Counter(name, description, labels=labels, unit=unit, series_max=self._series_max))
+        return self._meter(Counter(name, description, tuple(labels), unit, self._series_max))
 
     def timer(self, name: str, description: str = "", *, labels: Sequence[str] = ()) -> Timer:
         """Return the timer with this name. Record with ``.record(seconds, *label_values)``."""
-        bounds = self._timer_buckets_s
-        return self._meter(
-            Timer(name, description, labels=labels, unit="seconds", series_max=self._series_max, bounds=bounds)
-        )
+        return self._meter(Timer(name, description, tuple(labels), "seconds", self._series_max, self._timer_buckets_s))
 
     def histogram(
         self,
@@ -79,9 +76,7 @@ class Metrics:
         buckets: Sequence[float] = (1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000),
     ) -> Histogram:
         """Return the histogram with this name. Record with ``.record(value, *label_values)``."""
-        return self._meter(
-            Histogram(name, description, labels=labels, unit=unit, series_max=self._series_max, bounds=buckets)
-        )
+        return self._meter(Histogram(name, description, tuple(labels), unit, self._series_max, buckets))
 
     def gauge(
         self,
@@ -94,7 +89,7 @@ class Metrics:
     ) -> None:
         """Add a gauge that calls `read` whenever its value is needed. None means that there is no value now."""
         named = dict(labels or {})
-        meter = self._meter(Gauge(name, description, labels=tuple(named), unit=unit))
+        meter = self._meter(Gauge(name, description, tuple(named), unit))
         meter.read_with(tuple(named.values()), read)
 
     def only_grow(self, *names: str) -> None:

@@ -7,7 +7,7 @@ import contextlib
 import logging
 import secrets
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from app_framework.cluster.errors import (
@@ -35,27 +35,14 @@ STOP_DELAY_S = 0.1
 """Time that a node waits before it stops, so that its response is sent."""
 
 
+@dataclass(eq=False, repr=False)
 class ClusterOperations:
-    """Executes changes of the membership when this node leads, and orders of the leader when another node does.
+    """Executes changes of the membership when this node leads, and orders of the leader when another node does."""
 
-    Args:
-        session: the session of this node.
-        peers: the client for calls to other nodes over HTTP.
-        secret: the secret of the cluster.
-        stop_node: stops this node.
-    """
-
-    def __init__(
-        self,
-        session: ClusterSession,
-        peers: PeerClient,
-        secret: ClusterSecret | None,
-        stop_node: Callable[[], None],
-    ) -> None:
-        self._session = session
-        self._peers = peers
-        self._secret = secret
-        self._stop_node = stop_node
+    session: ClusterSession  # the session of this node
+    peers: PeerClient  # the client for calls to other nodes over HTTP
+    secret: ClusterSecret | None  # the secret of the cluster
+    stop_node: Callable[[], None]  # stops this node
 
     async def execute_as_leader(self, what: str, args: dict[str, Any]) -> Mapping[str, Any]:
         """Change the membership: admit, register, deregister, stop or tag a node. This node leads."""
@@ -69,19 +56,19 @@ class ClusterOperations:
             case "stop":
                 return await self._stop(str(args["node"]), str(args["op_id"]))
             case "tag":
-                me = {"node": self._session.me.identity.name}
+                me = {"node": self.session.me.identity.name}
                 command = Command(str(args["op_id"]), "cluster_tag", me, "the cluster gets its first content")
-                await self._session.log.execute(command)
+                await self.session.log.execute(command)
                 return {}
         raise UserError(f"unknown cluster operation {what!r}")
 
     async def execute_for_leader(self, what: str, args: dict[str, Any]) -> Mapping[str, Any]:
         """Stop this node, or run or drop one of its voting servers, as the leader has decided."""
-        if what != "stop" and self._session.status.divergence:
-            raise UserError(self._session.status.divergence)
+        if what != "stop" and self.session.status.divergence:
+            raise UserError(self.session.status.divergence)
         match what:
             case "stop":
-                self._session.run(self._stop_soon(), "stop")
+                self.session.run(self._stop_soon(), "stop")
                 return {}
             case "run":
                 return await self._run_server(str(args["server"]), str(args["kind"]), tuple(args["routes"]))
@@ -91,7 +78,7 @@ class ClusterOperations:
 
     async def _admit(self, args: Mapping[str, Any]) -> Mapping[str, Any]:
         """Make the calling node a member, and return everything that it needs to enter."""
-        session = self._session
+        session = self.session
         node = str(args["node"])
         registry = session.registry
         wanted = args.get("cluster")
@@ -109,7 +96,7 @@ class ClusterOperations:
         return {
             "cluster_id": identity.cluster_id,
             "cluster_uid": identity.cluster_uid,
-            "key": "" if self._secret is not None else identity.key,
+            "key": "" if self.secret is not None else identity.key,
             "place": identity.place,
             "founder": identity.founder,
             "founder_uid": identity.founder_uid,
@@ -124,30 +111,30 @@ class ClusterOperations:
         and a member that joins at that moment could never reach the metadata.
         """
         known = [member.route for member in registry.members if member.route and member.id != node]
-        return [route for route in dict.fromkeys([self._session.backend.route, *known]) if route]
+        return [route for route in dict.fromkeys([self.session.backend.route, *known]) if route]
 
     async def _register(self, url: str) -> Mapping[str, Any]:
         """Invite the node at a URL, and wait until it is ACTIVE."""
-        session = self._session
+        session = self.session
         registry = session.registry
         known = registry.member(url) if registry is not None else None
         if registry is not None and known is not None and known.status == "ACTIVE":
             return {"document": self._document(registry, known.id)}
         me = session.me
         offer = {"cluster_id": me.identity.cluster_id, "cluster_uid": me.identity.cluster_uid, "leader": me.url}
-        invitation = signed(offer, self._secret, "invite")
+        invitation = signed(offer, self.secret, "invite")
         # The time is shorter than that of the caller, which may be connected through another node.
         timeout_s = session.rules.command_timeout_s
         began_s = session.clock.monotonic_s()
         await self._check_majority(0.3 * timeout_s)
         try:
-            response = await self._peers.call(url, "invite", invitation, timeout_s=0.5 * timeout_s)
+            response = await self.peers.call(url, "invite", invitation, timeout_s=0.5 * timeout_s)
         except PlainNodeError as error:
             raise PlainInviteeError(url) from error
         except UnreachableNodeError:
             await self._check_majority(0.3 * timeout_s)  # the node may be healthy and wait for the same majority
             raise
-        check_signature(response, self._secret, f"invite/{invitation['nonce']}", url)
+        check_signature(response, self.secret, f"invite/{invitation['nonce']}", url)
         node = str(response["node"])
         deadline_s = began_s + 0.9 * timeout_s
         while session.clock.monotonic_s() < deadline_s:
@@ -164,12 +151,12 @@ class ClusterOperations:
         """
         try:
             async with asyncio.timeout(timeout_s):
-                await self._session.registry_store.store.barrier()
+                await self.session.registry_store.store.barrier()
         except TimeoutError:
             raise NoQuorumError from None
 
     async def _deregister(self, node: str, op_id: str) -> Mapping[str, Any]:
-        session = self._session
+        session = self.session
         registry = self._registry()
         member = registry.existing(node)
         if session.me.identity.place == "sqlite" and member.id == registry.founder:
@@ -197,7 +184,7 @@ class ClusterOperations:
         return {"document": document}
 
     async def _stop(self, node: str, op_id: str) -> Mapping[str, Any]:
-        session = self._session
+        session = self.session
         registry = self._registry()
         member = registry.existing(node)
         result = await session.log.execute(Command(op_id, "cluster_stop", {"node": member.id}, "a user requested it"))
@@ -211,7 +198,7 @@ class ClusterOperations:
         return {"document": document}
 
     def _registry(self) -> Registry:
-        registry = self._session.registry
+        registry = self.session.registry
         if registry is None:
             raise NoQuorumError("the registry has not been read yet")
         return registry
@@ -224,26 +211,26 @@ class ClusterOperations:
 
     async def _run_server(self, name: str, kind: str, routes: tuple[str, ...]) -> Mapping[str, Any]:
         """Run a voting server. It is stored in the identity first, so that it runs again after a crash."""
-        identity = self._session.me.identity
+        identity = self.session.me.identity
         server = OwnServer(name, "witness" if kind == "witness" else "voter", routes)
         others = tuple(other_server for other_server in identity.servers if other_server.kind != server.kind)
         known = next((other_server for other_server in identity.servers if other_server.name == name), None)
-        place = self._session.backend.quorum_place
-        self._session.me.remember(replace(identity, servers=(*others, known or server), place=place))
-        ported, route = await self._session.backend.run_server(self._session.me.identity, known or server)
-        self._session.me.remember(ported)
+        place = self.session.backend.quorum_place
+        self.session.me.remember(replace(identity, servers=(*others, known or server), place=place))
+        ported, route = await self.session.backend.run_server(self.session.me.identity, known or server)
+        self.session.me.remember(ported)
         if identity.place == "sqlite":
-            self._session.use_place(place)
+            self.session.use_place(place)
         return {"route": route}
 
     async def _drop_server(self, name: str) -> Mapping[str, Any]:
-        remaining = tuple(server for server in self._session.me.identity.servers if server.name != name)
-        self._session.me.remember(replace(self._session.me.identity, servers=remaining))
-        await self._session.backend.drop_servers([server.name for server in remaining])
+        remaining = tuple(server for server in self.session.me.identity.servers if server.name != name)
+        self.session.me.remember(replace(self.session.me.identity, servers=remaining))
+        await self.session.backend.drop_servers([server.name for server in remaining])
         return {}
 
     async def _stop_soon(self) -> None:
         """Stop the node after its response has been sent."""
         await asyncio.sleep(STOP_DELAY_S)
         _logger.info("the cluster stops this node")
-        self._stop_node()
+        self.stop_node()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -42,23 +42,14 @@ _STEERING_MIDDLEWARE = "starlette.middleware.base"
 """The only module of Starlette's middleware in which the application's own code sees a request."""
 
 
+@dataclass(eq=False, repr=False)
 class RuledRoutes:
-    """The routes that access rules can be meant for.
+    """The routes that access rules can be meant for."""
 
-    Args:
-        owners: knows the routes of the application.
-        route_sets: the routes of starters.
-        declarations: the routes that these declare, which are known without importing them.
-        registry: the endpoints of the actuator.
-    """
-
-    def __init__(
-        self, owners: Owners, route_sets: Sequence[Routes], declarations: DataDeclarations, registry: EndpointRegistry
-    ) -> None:
-        self._owners = owners
-        self._route_sets = route_sets
-        self._declarations = declarations
-        self._registry = registry
+    owners: Owners  # knows the routes of the application
+    route_sets: Sequence[Routes]  # the routes of starters
+    declarations: DataDeclarations  # the routes that these declare, which are known without importing them
+    registry: EndpointRegistry  # the endpoints of the actuator
 
     def check(self, rules: AccessRules, of_node: NodeRules, environment: Environment, *, has_viewers: bool) -> None:
         """Refuse the rules that restrict, and miss their routes, never decide, or misspell the name of a store.
@@ -85,10 +76,10 @@ class RuledRoutes:
         """Return the problems of rules that match a route, and still leave open what they are meant for."""
         problems = list(find_shadowed_rules(Side(of_node, of_node.list_meant_for_node(), self._matches_node)))
         problems += find_open_queries(of_node)
-        if self._owners.sources.has_routes:
+        if self.owners.sources.has_routes:
             own = ApplicationRules(rules)
             problems += find_shadowed_rules(Side(own, own.given, self._matches_application))
-            unguarded = _list_patterns(route for route in self._owners.tree if not _has_own_rights(route))
+            unguarded = _list_patterns(route for route in self.owners.tree if not _has_own_rights(route))
             meant = (rule for rule in restricting if rule.owner != "node")
             problems += find_uncovered_routes(own, meant, unguarded)
         return list(dict.fromkeys(problems))
@@ -97,7 +88,7 @@ class RuledRoutes:
         return _matches(rule, self._of_node)
 
     def _matches_application(self, rule: AccessRule) -> bool:
-        if rule.owner is None and self._owners.is_for_node(rule):
+        if rule.owner is None and self.owners.is_for_node(rule):
             return False
         return _matches(rule, self._of_application) or (self._may_serve_more(rule) and not self._matches_node(rule))
 
@@ -108,18 +99,18 @@ class RuledRoutes:
     def _list_routes(self, rule: AccessRule) -> Iterator[RoutePattern]:
         if rule.owner != "application":
             yield from self._of_node
-        if rule.owner != "node" and self._owners.sources.has_routes:
+        if rule.owner != "node" and self.owners.sources.has_routes:
             yield from self._of_application
             if self._may_serve_more(rule):
                 yield _ANY_ROUTE
 
     @cached_property
     def _of_node(self) -> list[RoutePattern]:
-        registry = self._registry
-        routes = [RoutePattern.of(path, [method]) for method, path in self._declarations.routes]
+        registry = self.registry
+        routes = [RoutePattern.of(path, [method]) for method, path in self.declarations.routes]
         routes += [RoutePattern.of(f"{registry.base_path}/{name}/{{rest:path}}") for name in registry.endpoints]
         routes += map(RoutePattern.of, (registry.base_path, *registry.additional_paths))
-        for route_set in self._route_sets:
+        for route_set in self.route_sets:
             routes += _list_undeclared(route_set, skipped=registry.base_path)
         present = {route.get_step(0) for route in routes}
         if "database" in present:
@@ -129,12 +120,12 @@ class RuledRoutes:
 
     @cached_property
     def _of_application(self) -> list[RoutePattern]:
-        return _list_patterns(self._owners.tree)
+        return _list_patterns(self.owners.tree)
 
     def _may_serve_more(self, rule: AccessRule) -> bool:
         """Return whether a front end, or middleware that answers or rewrites requests, can serve paths of a rule."""
-        tree = self._owners.tree
-        sources = self._owners.sources
+        tree = self.owners.tree
+        sources = self.owners.sources
         layers = [*sources.outer, *sources.inner]
         layers += [layer for route in tree for layer in getattr(route.app, "user_middleware", ())]
         modules = {getattr(layer.cls, "__module__", "") for layer in layers}
