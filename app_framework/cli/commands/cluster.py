@@ -43,13 +43,10 @@ def status(connection: Connection, output: str) -> None:
     raise click.exceptions.Exit(health_code(view))
 
 
-_OUTPUT = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
-
-
 @command.command("register")
 @click.argument("node", metavar="NODE_URL")
 @connecting
-@_OUTPUT
+@OUTPUT
 @DEBUG
 def register(connection: Connection, node: str, output: str) -> None:
     """Add the running node at NODE_URL to the cluster.
@@ -62,7 +59,7 @@ def register(connection: Connection, node: str, output: str) -> None:
 @command.command("deregister")
 @click.argument("node", metavar="NODE_URL-or-ID")
 @connecting
-@_OUTPUT
+@OUTPUT
 @DEBUG
 def deregister(connection: Connection, node: str, output: str) -> None:
     """Remove a member by URL or id. Its process keeps running outside the cluster."""
@@ -72,7 +69,7 @@ def deregister(connection: Connection, node: str, output: str) -> None:
 @command.command("stop")
 @click.argument("node", metavar="NODE")
 @connecting
-@_OUTPUT
+@OUTPUT
 @DEBUG
 def stop(connection: Connection, node: str, output: str) -> None:
     """Stop a member's process by URL or id.

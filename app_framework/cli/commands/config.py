@@ -14,7 +14,7 @@ import click
 from app_framework._internal.attributes import read_variables
 from app_framework.cli.failures import CommandError, NotPreparedError
 from app_framework.cli.lazy import CommandGroup
-from app_framework.cli.output import as_json, say, table, toned
+from app_framework.cli.output import OUTPUT, as_json, say, table, toned
 from app_framework.cli.schema_file import schema_text, write_schema
 from app_framework.cli.selection import MAIN_MODULE, TAKES_SETTINGS, Selection, selecting
 from app_framework.cli.setting_tree import setting_tree, to_yaml, unknown_key, without_secrets
@@ -155,7 +155,7 @@ def _plain(settings: dict[str, Setting]) -> dict[str, object]:
 
 @command.command("explain", **TAKES_SETTINGS)
 @selecting("KEY")
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
+@OUTPUT
 def explain(selection: Selection, word: str | None, output: str) -> None:
     """Show every source that sets a key, highest precedence first.
 

@@ -12,7 +12,7 @@ import click
 from app_framework.cli.cluster_call import cluster_call
 from app_framework.cli.connection import Connection, connecting
 from app_framework.cli.failures import report
-from app_framework.cli.output import say
+from app_framework.cli.output import OUTPUT, say
 from app_framework.cli.shell.interpreter import COMMANDS, ExitShellError, Shell
 
 FAILED = 1
@@ -23,7 +23,7 @@ FAILED = 1
 @click.option(
     "-c", "--command", "commands", metavar="COMMAND", multiple=True, help="Run this command and exit. Can be repeated."
 )
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
+@OUTPUT
 @click.option("--debug", is_flag=True, help="Show tracebacks on errors.")
 def command(connection: Connection, commands: tuple[str, ...], output: str, debug: bool) -> None:
     """Open an interactive shell on a node and its cluster.

@@ -8,7 +8,7 @@ import click
 
 from app_framework._internal.installation import install_command
 from app_framework.cli.failures import NotPreparedError
-from app_framework.cli.output import as_json, say, table
+from app_framework.cli.output import OUTPUT, as_json, say, table
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, prepare, selecting
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @click.command("starters", **TAKES_SETTINGS)
 @selecting()
-@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table", help="Output format.")
+@OUTPUT
 def command(selection: Selection, output: str) -> None:
     """List the installed starters and why each is on or off.
 

@@ -15,7 +15,7 @@ from app_framework._internal.text.progress import progress
 from app_framework.cli.cluster_call import cluster_call, problem_of
 from app_framework.cli.completion import complete_cube
 from app_framework.cli.connection import Connection, connecting
-from app_framework.cli.output import as_json
+from app_framework.cli.output import DEBUG, as_json
 
 if TYPE_CHECKING:
     from app_framework.client import Client, ProblemError
@@ -44,7 +44,7 @@ def _seconds(context: click.Context, option: click.Parameter, text: str) -> floa
 )
 @click.option("--seed", type=click.IntRange(min=0), default=1, help="Decides the questions; 1 unless set.")
 @click.option("-o", "--output", type=click.Choice(["text", "json"]), default="text", help="Output format.")
-@click.option("--debug", is_flag=True, expose_value=False, help="Show tracebacks on errors.")
+@DEBUG
 def command(connection: Connection, cube: str | None, seconds: float, seed: int, output: str) -> None:
     """Compare the answers of cubes with their rows.
 
