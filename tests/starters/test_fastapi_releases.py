@@ -24,7 +24,7 @@ def test_generated_requests_get_the_bytes_of_plain_fastapi(
     installation.add(allowed, f"--resolution={resolution}", "--upgrade-package=fastapi", lock=no_lock)
     version = installation.run(tmp_path, "python", "-c", "import fastapi; print(fastapi.__version__)")
     oldest = allowed.removeprefix("fastapi>=").partition(",")[0]
-    assert version.startswith(oldest) == (resolution == "lowest-direct"), version
+    assert resolution == "highest" or version.startswith(oldest), version
     script = ROOT / "tests" / "web" / "request_scope" / "generated_routes.py"
     planned = installation.run(tmp_path, "python", str(script), "2").splitlines()[-1]
     assert int(planned) > 200

@@ -12,7 +12,6 @@ from fastapi import FastAPI
 from fastapi.routing import APIRoute
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.routing import Route, request_response
 
 DESCRIBING = threading.Lock()
 """Lets simultaneous requests wait for the first description, instead of each creating one."""
@@ -21,14 +20,10 @@ DESCRIBING = threading.Lock()
 def describe_in_thread(app: FastAPI) -> None:
     """Move FastAPI's own handler of `/openapi.json` to a thread. It is a coroutine that awaits nothing."""
     for route in app.routes:
-        if not isinstance(route, Route) or route.path != app.openapi_url:
+        if not isinstance(route, APIRoute) or route.path != app.openapi_url:
             continue
-        if route.endpoint.__module__ != "fastapi.applications":
-            continue
-        if isinstance(route, APIRoute):  # from FastAPI 0.171 on, it has the dependencies of the application
+        if route.endpoint.__module__ == "fastapi.applications":
             route.dependant.call = partial(_await_description, route.endpoint)
-        else:
-            route.app = request_response(partial(_describe, route.endpoint))
 
 
 async def _await_description(handler: Callable[[Request], Coroutine[Any, Any, Response]], req: Request) -> Response:

@@ -23,8 +23,6 @@ if TYPE_CHECKING:
 
 Lifespan = Callable[[Any], Any]
 State = dict[str, object]
-_MERGED = ("original_context", "nested_context")
-"""The variables in which FastAPI before 0.171 keeps the two lifespans that it merges, when it includes a router."""
 
 
 @dataclass(frozen=True)
@@ -191,11 +189,7 @@ def _split_lifespan(lifespan: Lifespan) -> Sequence[Lifespan]:
     A decorator around a merged lifespan, as of instrumentation, has to run, so such a one is not taken apart.
     """
     router = getattr(lifespan, "__self__", None)
-    if lifespan == getattr(router, "_lifespan", None):
-        return [*list_router_lifespans(router)]
-    captured = _read_captured(lifespan)
-    is_bare = getattr(lifespan, "__wrapped__", None) is _find_function(lifespan)
-    return [captured[name] for name in _MERGED] if is_bare and captured.keys() >= {*_MERGED} else []
+    return [*list_router_lifespans(router)] if lifespan == getattr(router, "_lifespan", None) else []
 
 
 def _is_run_of(run: _Run, lifespan: Lifespan, app: Starlette, parents: Sequence[object]) -> bool:
