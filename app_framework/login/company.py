@@ -16,9 +16,10 @@ from urllib.parse import urlencode
 
 from app_framework.login.claims import ClaimMapping, merge_user_info
 from app_framework.login.errors import ProviderAwayError, describe_refusal
-from app_framework.login.session import SessionKey, encoded
+from app_framework.login.session import SessionKey
 from app_framework.security import Authenticator, Principal, UnauthenticatedError
 from app_framework.security.credentials import Credentials
+from app_framework.security.password import encoded
 from app_framework.security.properties import OidcProperties, SecurityProperties
 
 if TYPE_CHECKING:  # nodes without the extra `oidc` import this module, too

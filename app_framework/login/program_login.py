@@ -22,8 +22,9 @@ from starlette.responses import RedirectResponse, Response
 from app_framework.login.browser_sessions import BrowserSessions
 from app_framework.login.errors import LoginRefusedError
 from app_framework.login.forms import read_form
-from app_framework.login.session import Session, encoded
+from app_framework.login.session import Session
 from app_framework.security import UnauthenticatedError
+from app_framework.security.password import encoded
 from app_framework.security.sessions import PROGRAM
 from app_framework.web.autowired import Autowired
 from app_framework.web.pages import json_page, render_page, with_forms_to

@@ -11,11 +11,13 @@ from __future__ import annotations
 import hmac
 import json
 import secrets
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from base64 import urlsafe_b64decode
 from binascii import Error as BinasciiError
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
+
+from app_framework.security.password import encoded
 
 USERS, COMPANY = "users", "company"
 """The sources of sessions: a user of this application, or one of the identity provider."""
@@ -99,8 +101,3 @@ class SessionKey:
 def name_account(subject: str) -> str:
     """Return the text that identifies an account of the identity provider, in its tokens and in its sessions."""
     return f"subject {subject}"
-
-
-def encoded(raw: bytes) -> str:
-    """Return bytes as a text for addresses and cookies."""
-    return urlsafe_b64encode(raw).rstrip(b"=").decode()

@@ -19,7 +19,7 @@ from urllib.parse import parse_qsl, unquote_plus, urlencode, urlsplit
 from joserfc import jws
 from joserfc.jwk import ECKey
 
-from app_framework.login.session import encoded
+from app_framework.security.password import encoded
 from tests.certificates import Certificates
 
 SECRET = "a+b %41/é:="

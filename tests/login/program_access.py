@@ -8,7 +8,7 @@ from hashlib import sha256
 
 import httpx
 
-from app_framework.login.session import encoded
+from app_framework.security.password import encoded
 
 ANA = {"name": "ana", "password": "ana-pass-1234"}
 

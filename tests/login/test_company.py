@@ -20,7 +20,7 @@ from joserfc.jwk import KeySet, RSAKey
 from app_framework.boot import ApplicationContext
 from app_framework.client.saved_login import ProgramLogin
 from app_framework.login.company import CompanyLogin
-from app_framework.login.session import encoded
+from app_framework.security.password import encoded
 from tests.examples import sample
 from tests.login.company import API, issuer as issuer, runner
 from tests.login.own_users import BROWSER

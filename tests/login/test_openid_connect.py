@@ -16,9 +16,9 @@ import pytest
 from hypothesis import given, settings, strategies as st
 
 from app_framework.login.claims import GOOGLE, ClaimMapping
-from app_framework.login.session import encoded
 from app_framework.login.tokens import ProviderToken, signing_keys
 from app_framework.security import UnauthenticatedError
+from app_framework.security.password import encoded
 from app_framework.security.properties import OidcProperties, SecurityProperties
 from tests.login.fake_provider import API, LOGOUT, Behaviour, FakeProvider, fake_provider, key_named
 from tests.login.openid_login import GROUPS, ME, is_logged_in, log_in, new_browser, runner

@@ -18,7 +18,7 @@ from click.testing import CliRunner
 from app_framework.boot import ApplicationContext
 from app_framework.cli.program import program
 from app_framework.client import ProblemError, connect
-from app_framework.login.session import encoded
+from app_framework.security.password import encoded
 from app_framework.testing import ContextRunner
 from tests.login.own_users import AUTO, BROWSER, runner
 

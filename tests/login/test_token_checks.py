@@ -15,9 +15,9 @@ from app_framework.login.company import CompanyLogin
 from app_framework.login.errors import ProviderAwayError
 from app_framework.login.forms import FORM_BYTES_MAX, read_form
 from app_framework.login.provider import DISCOVERY, IdentityProvider
-from app_framework.login.session import encoded
 from app_framework.login.tokens import TOKEN_CHARS_MAX, ProviderToken, signing_keys
 from app_framework.security import UnauthenticatedError
+from app_framework.security.password import encoded
 from app_framework.security.properties import OidcProperties, SecurityProperties
 from app_framework.web.errors import BodyTooLargeError
 from tests.login.fake_provider import LOGOUT, key_named

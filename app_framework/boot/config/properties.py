@@ -18,24 +18,12 @@ from pydantic import (
     ConfigDict,
     Field as PydanticField,
     PlainSerializer,
-    SecretStr,
+    SecretStr as SecretStr,
     ValidationInfo,
     WithJsonSchema,
 )
 
 from app_framework._internal.text.durations import format_duration, parse_duration
-
-__all__ = [
-    "ConfigGlob",
-    "ConfigPath",
-    "ConfigProperties",
-    "DataSize",
-    "Duration",
-    "Field",
-    "SecretStr",
-    "SignedDuration",
-]
-
 
 Field: Callable[..., Any] = PydanticField
 """Pydantic's `Field` without its type check of defaults, so that ``Duration = Field(default="2s")`` is valid."""

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import click
 
+from app_framework._internal.installation import ENTRY_POINT_GROUP
 from app_framework.cli.failures import CommandError
 from app_framework.cli.foreground import READY_FILE, run_in_foreground
 from app_framework.cli.node_settings import NodeFlags, Settings, as_arguments, peers_of, settings_of
 from app_framework.cli.output import say
 from app_framework.cli.selection import TAKES_SETTINGS, Selection, selecting
 
-AUTO_CONFIGURATIONS = "app_framework.auto_configuration"
 DEFAULT_NAME = "witness"
 NOT_FOR_A_WITNESS = ("database", "olap")
 """Auto-configurations that would load data."""
@@ -64,7 +64,7 @@ def command(
 
 def _exclude_data_features() -> Settings:
     """Return the settings that exclude them. An auto-configuration can only be excluded if it is installed."""
-    there = {point.name for point in entry_points(group=AUTO_CONFIGURATIONS)}
+    there = {point.name for point in entry_points(group=ENTRY_POINT_GROUP)}
     left_out = ",".join(name for name in NOT_FOR_A_WITNESS if name in there)
     return {"app.autoconfigure.exclude": left_out} if left_out else {}
 

@@ -13,8 +13,9 @@ from sqlalchemy.dialects.postgresql import CreateEnumType
 from sqlalchemy.engine.mock import MockConnection
 from sqlalchemy.types import TypeEngine, to_instance
 
+from app_framework._internal.tabular.quoting import literal
 from app_framework.sql.migrations.column_types import find_enum, resolve_type
-from app_framework.sql.migrations.sql_text import DIALECTS, POSTGRESQL, escape_colons, quote, quote_value
+from app_framework.sql.migrations.sql_text import DIALECTS, POSTGRESQL, escape_colons, quote
 
 # PostgreSQL cannot remove a value, so the type is replaced in all columns. Defaults, checks and partial indexes refer
 # to the old type and are created again.
@@ -106,7 +107,7 @@ class PostgresqlOperations(PostgresqlImpl):
         super().alter_column(table_name, column_name, **kw)
         table = quote(kw.get("schema"), table_name)
         column = kw.get("name") or column_name
-        sequence = f"pg_get_serial_sequence({quote_value(table)}, {quote_value(column)})"
+        sequence = f"pg_get_serial_sequence({literal(table)}, {literal(column)})"
         if kw.get("type_") is not None and isinstance(resolve_type(to_instance(kw["type_"]), POSTGRESQL), BigInteger):
             self._run(f"DO $$ BEGIN EXECUTE coalesce('ALTER SEQUENCE ' || {sequence} || ' AS bigint', ''); END $$")
         if "identity" in kw:
@@ -123,9 +124,7 @@ class PostgresqlOperations(PostgresqlImpl):
             self._run(f"DO $$ BEGIN EXECUTE coalesce('DROP SEQUENCE ' || {sequence}, ''); END $$")
             self._run(f"{alter} ADD GENERATED {new} AS IDENTITY")
         else:
-            self._run(
-                _MAKE_SERIAL.format(sequence=sequence, alter=quote_value(alter), owner=quote_value(f"{table}.{column}"))
-            )
+            self._run(_MAKE_SERIAL.format(sequence=sequence, alter=literal(alter), owner=literal(f"{table}.{column}")))
         self._run(f"SELECT setval({sequence}, max({column})) FROM {table} HAVING max({column}) > 0")  # noqa: S608
 
     def _create_enum(self, column_type: TypeEngine[Any]) -> None:
@@ -137,22 +136,22 @@ class PostgresqlOperations(PostgresqlImpl):
     def _change_enum(self, before: Enum, after: Enum) -> None:
         name = quote(after.schema, after.name)
         if self.replaces_enums or [label for label in after.enums if label in before.enums] != list(before.enums):
-            values = f"ARRAY[{', '.join(map(quote_value, after.enums))}]::text[]"
-            creation = quote_value(_write_creation(after))
-            self._run(_REPLACE_ENUM.format(type=quote_value(name), values=values, creation=creation))
+            values = f"ARRAY[{', '.join(map(literal, after.enums))}]::text[]"
+            creation = literal(_write_creation(after))
+            self._run(_REPLACE_ENUM.format(type=literal(name), values=values, creation=creation))
             return
         for at, value in enumerate(after.enums):
             if value not in before.enums:
                 following = next((label for label in after.enums[at:] if label in before.enums), None)
-                place = "" if following is None else f" BEFORE {quote_value(following)}"
-                self._run(f"ALTER TYPE {name} ADD VALUE IF NOT EXISTS {quote_value(value)}{place}")
+                place = "" if following is None else f" BEFORE {literal(following)}"
+                self._run(f"ALTER TYPE {name} ADD VALUE IF NOT EXISTS {literal(value)}{place}")
 
     def _run(self, sql: str) -> None:
         self._exec(text(escape_colons(sql)))
 
 
 def _write_creation(enum: Enum) -> str:
-    return f"CREATE TYPE {quote(enum.schema, enum.name)} AS ENUM ({', '.join(map(quote_value, enum.enums))})"
+    return f"CREATE TYPE {quote(enum.schema, enum.name)} AS ENUM ({', '.join(map(literal, enum.enums))})"
 
 
 def _write_conversion(column: str, old: TypeEngine[Any], new: TypeEngine[Any]) -> str | None:

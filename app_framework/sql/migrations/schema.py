@@ -10,6 +10,7 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.dialects.postgresql import ExcludeConstraint
 
+from app_framework._internal.tabular.quoting import literal
 from app_framework.sql.migrations.column_types import ColumnType, resolve_type
 from app_framework.sql.migrations.sql_text import (
     DIALECTS,
@@ -20,7 +21,6 @@ from app_framework.sql.migrations.sql_text import (
     find_columns,
     normalize_sql,
     quote,
-    quote_value,
     strip_parentheses,
 )
 
@@ -129,7 +129,7 @@ def describe_default(
     if default is None:
         return None
     if isinstance(default, str):
-        expression = PortableSql(quote_value(default), quote_value(default), repr(default))
+        expression = PortableSql(literal(default), literal(default), repr(default))
     else:
         expression = PortableSql.of(default)
     text = "".join(normalize_sql(expression.sqlite or expression.postgresql))

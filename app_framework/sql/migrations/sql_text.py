@@ -126,11 +126,6 @@ def unquote(name: str) -> str:
     return name[1:-1].replace(name[0] * 2, name[0])
 
 
-def quote_value(value: str) -> str:
-    """Return a text as a literal."""
-    return "'" + value.replace("'", "''") + "'"
-
-
 def escape_colons(sql: str) -> str:
     """Keep SQLAlchemy from reading `:name` as a parameter."""
     return re.sub(r"(?<![:\w\\]):(?=\w+(?![:\w]))", r"\\:", sql)

@@ -32,6 +32,7 @@ from sqlalchemy import (
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.types import TypeEngine, to_instance
 
+from app_framework._internal.tabular.quoting import literal
 from app_framework.sql.errors import MigrationError
 from app_framework.sql.migrations.column_types import resolve_type
 from app_framework.sql.migrations.sql_text import (
@@ -40,7 +41,6 @@ from app_framework.sql.migrations.sql_text import (
     escape_colons,
     find_columns,
     quote,
-    quote_value,
     split_terms,
 )
 from app_framework.sql.migrations.sqlite_definition import ColumnDefinition, TableDefinition
@@ -204,7 +204,7 @@ class SqliteOperations(SQLiteImpl):
         ):  # the numbers of deleted rows stay used
             counters = quote(file, "sqlite_sequence")
             self._run(f"DELETE FROM {counters} WHERE name = '{_COPY}'")
-            self._run(f"UPDATE {counters} SET name = '{_COPY}' WHERE name = {quote_value(name)} COLLATE NOCASE")
+            self._run(f"UPDATE {counters} SET name = '{_COPY}' WHERE name = {literal(name)} COLLATE NOCASE")
         self._run(f"DROP TABLE {quote(file, name)}")
         self._install_copy(_COPY, name, file, dependents)
 
@@ -264,7 +264,7 @@ class SqliteOperations(SQLiteImpl):
     def _read_catalog(self, name: str, schema: str | None) -> list[Row[Any]]:
         return self._query(
             f"SELECT type, name, sql FROM {quote(self._find_file(schema), 'sqlite_master')} "
-            f"WHERE tbl_name = {quote_value(name)} COLLATE NOCASE AND sql IS NOT NULL ORDER BY rowid"
+            f"WHERE tbl_name = {literal(name)} COLLATE NOCASE AND sql IS NOT NULL ORDER BY rowid"
         )
 
     def _find_file(self, schema: str | None) -> str | None:

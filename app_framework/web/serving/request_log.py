@@ -5,11 +5,11 @@ from __future__ import annotations
 import logging
 import math
 import time
-from typing import Protocol
 
 from starlette.types import Scope
 
 from app_framework.boot.failure import raised_at
+from app_framework.boot.management.meters import Timer
 from app_framework.security.audit import REFUSALS
 from app_framework.web.serving.request_context import DISCONNECTED, RequestContext
 
@@ -30,13 +30,6 @@ REASON_SHOWN_MAX = 120
 _OUTCOMES = {1: "INFORMATIONAL", 2: "SUCCESS", 3: "REDIRECTION", 4: "CLIENT_ERROR", 5: "SERVER_ERROR"}
 
 
-class RequestTimer(Protocol):
-    """Records the duration of requests, for example a `Timer` of the application's metrics."""
-
-    def record(self, seconds: float, /, *labels: str) -> None:
-        """Add one duration with the labels method, uri, status and outcome."""
-
-
 class RequestLog:
     """Records the requests of one server.
 
@@ -45,7 +38,7 @@ class RequestLog:
         has_access_log: whether to log each request.
     """
 
-    def __init__(self, timer: RequestTimer | None, *, has_access_log: bool) -> None:
+    def __init__(self, timer: Timer | None, *, has_access_log: bool) -> None:
         self._timer = timer
         self._has_access_log = has_access_log
         self._defects: dict[str, float] = {}
