@@ -17,6 +17,7 @@ from app_framework.olap.function_run import running_functions
 from app_framework.olap.interfaces import ROWS_MAX
 from app_framework.olap.planner.cells import TOO_MANY_MEMBERS
 from app_framework.olap.planner.elements.unnesting import OTHER_LENGTH
+from app_framework.olap.planner.stages.missing_lookups import NO_ROW
 from app_framework.olap.planner.statement import write_sql
 
 if TYPE_CHECKING:
@@ -74,4 +75,6 @@ def _find_failure(cursor: Cursor, plan: QueryPlan, aggregating: Aggregating) -> 
 
 def _hide_values(error: EngineError, plan: QueryPlan) -> EngineError:
     """Return the error without its reason if that may quote the value of a row that the user must not read."""
-    return error if plan.tree.rule is None else EngineError(error.path, HIDDEN_VALUE, error.kind)
+    if plan.tree.rule is None:
+        return error
+    return EngineError(error.path, NO_ROW if error.reason.startswith(NO_ROW) else HIDDEN_VALUE, error.kind)

@@ -15,6 +15,7 @@ from hypothesis import given, settings, strategies as st
 from app_framework.database import Database, DatabaseLimits, Insert, InvalidRowsError, ModelError, Table
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError, build_cubes, read_model
+from app_framework.security.cube_rules import ReadablePart
 from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import total, values
@@ -28,9 +29,9 @@ MEASURES: dict[str, Mapping[str, Any]] = {
     "amount": {"sum": "amount"},
     "rate": {"lookup": "rates.rate", "by": {"currency": "from", "day": "date"}, "where": {"to": "EUR"}},
     "newest": {"lookup": "rates.rate", "by": {"currency": "from", "day": "latest(date)"}, "where": {"to": "EUR"}},
-    "at_newest": {"formula": "amount * newest"},
+    "at_newest": {"formula": "case when newest is not null then amount * newest end"},
     "in_newest": {"per": ["currency", "day"], "aggregate": "sum", "of": "at_newest"},
-    "eur": {"formula": "amount * rate"},
+    "eur": {"formula": "case when rate is not null then amount * rate end"},
     "in_eur": {"per": ["currency", "day"], "aggregate": "sum", "of": "eur"},
     "known": {"per": ["currency", "day"], "aggregate": "count", "of": "rate"},
     "in_eur_or_as_it_is": {"per": ["currency", "day"], "aggregate": "sum", "of": "or_as_it_is"},
@@ -83,6 +84,66 @@ def test_amounts_are_converted_per_currency_and_day_and_then_added_up(still: Dat
         ("b", Decimal(12), None, 0, Decimal(12)),
         (None, Decimal(42), Decimal(25), 2, Decimal(37)),
     ]
+
+
+def build_converting(database: Database, total: Mapping[str, Any]) -> Cube:
+    """Return a cube whose measure `total` is built on formulas that do not expect a missing rate."""
+    measures = {
+        **MEASURES,
+        "plain": {"formula": "amount * rate"},
+        "plain_newest": {"formula": "amount * newest"},
+        "of_b": {"filter": "plain", "where": {"shop": "b"}},
+        "or_nothing": {"formula": "coalesce(of_b, 0)"},
+        "or_amount": {"formula": "coalesce(plain, amount)"},
+        "total": total,
+    }
+    return Cube.of(CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=measures), database)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("total", "levels"),
+    [
+        ({"per": ["currency", "day"], "aggregate": "sum", "of": "plain"}, []),
+        ({"per": ["currency", "day"], "aggregate": "avg", "of": "of_b"}, ["shop"]),
+        ({"per": ["currency"], "aggregate": "sum", "of": "plain_newest"}, []),
+        ({"cumulative": "plain", "level": "day", "aggregate": "sum"}, ["currency", "day"]),
+        ({"closing": "plain", "level": "day"}, ["currency"]),
+        ({"siblings": "plain", "hierarchy": "Currency", "aggregate": "sum"}, ["currency", "day"]),
+        ({"max_member": "plain", "level": "currency"}, ["day"]),
+    ],
+)
+def test_an_aggregate_that_would_lack_an_amount_without_a_rate_is_refused(
+    still: Database, total: Mapping[str, Any], levels: list[str]
+) -> None:
+    cube = build_converting(still, total)
+    with pytest.raises(QueryError, match=r"'total' cannot be .* is null for currency CHF.* Add the row to table rates"):
+        cube.query_sync(CubeQuery(measures=["total"], levels=levels, where={"currency": ["USD", "CHF"]}))
+    dollars = cube.query_sync(CubeQuery(measures=["total"], levels=levels, where={"currency": "USD"}, totals="all"))
+    assert dollars.rows
+
+
+def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Database) -> None:
+    per = {"per": ["currency", "day"], "aggregate": "sum"}
+    for total, value in (
+        ({**per, "of": "or_amount"}, 37),
+        ({**per, "of": "or_nothing"}, 0),
+        ({**per, "of": "plain", "aggregate": "count"}, 2),
+    ):
+        assert build_converting(database, total).query_sync(CubeQuery(measures=["total"])).rows == [(value,)]
+    cube = build_converting(database, {**per, "of": "plain"})
+    shown = cube.query_sync(CubeQuery(measures=["plain"], levels=["currency", "day"]))
+    assert shown.column("plain") == [None, 9, 16, None]
+    database.commit([Insert("sales", [{**sale, "amount": f"-{sale['amount']}"} for sale in SALES[2:]])])
+    assert cube.query_sync(CubeQuery(measures=["total"])).rows == [(25,)]
+
+
+def test_a_user_with_a_rule_learns_only_of_her_own_missing_rates(still: Database) -> None:
+    cube = build_converting(still, {"per": ["currency", "day"], "aggregate": "sum", "of": "plain"})
+    query = CubeQuery(measures=["total"])
+    assert cube.readable(ReadablePart(({"shop": "a"},))).query_sync(query).rows == [(25,)]
+    with pytest.raises(QueryError, match="a lookup finds no value for some amounts"):
+        cube.readable(ReadablePart(({"shop": "b"},))).query_sync(query)
 
 
 def test_a_lookup_is_null_where_the_cell_does_not_show_its_levels(still: Database) -> None:

@@ -35,6 +35,7 @@ from app_framework.olap.planner.stages.columns import CellColumns, write_numbers
 from app_framework.olap.planner.stages.cuboid_cells import CellWriter
 from app_framework.olap.planner.stages.inputs import RunFunctions, StatementRows
 from app_framework.olap.planner.stages.joined_measures import JoinWriter
+from app_framework.olap.planner.stages.missing_lookups import LookupCheck
 from app_framework.olap.planner.stages.tables import StatementTables
 from app_framework.olap.planner.time_stages import TimeStageWriter
 from app_framework.olap.planner.windows import by_grouping, cumulative, keys_of, only_if, rank, shift, siblings, time_of
@@ -69,6 +70,7 @@ class StageWriter:
         self._run_functions = run_functions
         self._spans = spans
         self._columns = CellColumns(plan)
+        self._lookups = LookupCheck(plan)
         self._time: TimeStageWriter = TimeStageWriter(
             plan,
             where,
@@ -186,7 +188,8 @@ class StageWriter:
             # The budget of half a month is unknown. `coalesce` must not take it for no budget.
             is_written = measure.kind == FORMULA and not measure.name.startswith("#")
             unknown = self._plan.list_cut_periods(view, measure.name) if is_written else ()
-            return only_if(f"{quote(GROUPING)} NOT IN ({write_numbers(unknown)})" if unknown else "", measure.sql)
+            sql = self._lookups.write_checked(view, measure, self._columns.list_groupings(view))
+            return only_if(f"{quote(GROUPING)} NOT IN ({write_numbers(unknown)})" if unknown else "", sql)
         calculation = measure.calculation
         cuboid = view.cuboid
         groupings = self._columns.list_groupings(view)

@@ -1,0 +1,146 @@
+"""Refuses to combine cells of which one has lost its amount because a lookup finds no row. It is pure.
+
+A cell that shows `amount * rate` without a rate is null, which anybody can see. A sum of such cells would just be too
+small. So a formula is checked if the query aggregates it, unless it says itself what a missing value means.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from app_framework._internal.tabular.quoting import literal, quote
+from app_framework.olap.model.aggregation import COUNTS
+from app_framework.olap.model.calculation import Closing, Cumulative, ExtremeMember, Lookup, Per, Siblings
+from app_framework.olap.model.calendar import TIMES
+from app_framework.olap.model.cube_model import (
+    AggregateMeasure,
+    CalculatedMeasure,
+    FormulaMeasure,
+    Measure,
+    built_on,
+    uses_of,
+)
+from app_framework.olap.planner.calculation_plan import CalculationPlan
+from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView
+from app_framework.olap.planner.derivations.demand import list_calculations
+from app_framework.olap.planner.stages.columns import write_numbers
+
+NO_ROW = "a lookup finds no value for some amounts, which would be left out"
+"""The beginning of the reason of the error. The rest names members."""
+
+
+class LookupCheck:
+    """Writes the checks for the formulas of one plan."""
+
+    def __init__(self, plan: CalculationPlan) -> None:
+        self._plan = plan
+        self._aggregated: set[str] = set()  # the measures whose null would vanish in an aggregate
+        if plan.lookups:
+            for measure in built_on((name for _, name in plan.required), plan.known):
+                if _skips_nulls(measure):
+                    self._note_aggregated(uses_of(measure)[0])
+
+    def _note_aggregated(self, name: str) -> None:
+        if name in self._aggregated:
+            return
+        self._aggregated.add(name)
+        measure = self._plan.measure(name)
+        if isinstance(measure, FormulaMeasure):
+            operands, sql = self._expand(measure)
+            for operand in operands:
+                if not _handles_null(sql, operand.name):
+                    self._note_aggregated(operand.name)
+        elif isinstance(measure, CalculatedMeasure) and not _is_count(measure):
+            for used in measure.uses:
+                self._note_aggregated(used)
+
+    def _expand(self, formula: FormulaMeasure) -> tuple[list[Measure], str]:
+        """Return the operands of a formula that are no formulas, and its SQL with that of the formulas in between."""
+        operands: dict[str, Measure] = {}
+        formulas = {formula.name: formula}
+        left = [*formula.uses]
+        while left:
+            used = self._plan.measure(left.pop())
+            if not isinstance(used, FormulaMeasure):
+                operands[used.name] = used
+            elif used.name not in formulas:
+                formulas[used.name] = used
+                left += used.uses
+        return [operands[name] for name in sorted(operands)], " ".join(part.sql for part in formulas.values())
+
+    def write_checked(self, view: CuboidView, formula: FormulaMeasure, groupings: Sequence[int]) -> str:
+        """Write a formula, with an error in the cells where it is null beside an amount and a lookup without value."""
+        if formula.name not in self._aggregated:
+            return formula.sql
+        operands, sql = self._expand(formula)
+        operands = [operand for operand in operands if (view, operand.name) in self._plan.required]
+        amounts = [operand for operand in operands if self._reads_facts(operand)]
+        has_amount = " OR ".join(map(_write_has_amount, amounts))
+        checks = []
+        for factor in operands:
+            is_number = factor.type.numeric or factor.type.family == "array"
+            if amounts and is_number and factor not in amounts and not _handles_null(sql, factor.name):
+                for is_missing, reason in self._write_missing(view.cuboid, factor, groupings):
+                    checks.append(f"WHEN {is_missing} AND ({has_amount}) AND ({formula.sql}) IS NULL THEN {reason}")
+        return f"CASE {' '.join(checks)} ELSE {formula.sql} END" if checks else formula.sql
+
+    def _reads_facts(self, measure: Measure) -> bool:
+        return any(isinstance(part, AggregateMeasure) for part in self._plan.list_parts(measure.name))
+
+    def _write_missing(self, cuboid: Cuboid, factor: Measure, groupings: Sequence[int]) -> Iterator[tuple[str, str]]:
+        """Yield the condition that the lookups of a measure find nothing, with its error, if the cells can tell.
+
+        In cells that lack one of its levels a lookup is always null, and so is every aggregate of them.
+        """
+        lookups = [step for step in list_calculations(self._plan.list_parts(factor.name)) if isinstance(step, Lookup)]
+        needed = {
+            level.full_name
+            for lookup in lookups
+            for level, column in lookup.by
+            if column.name != lookup.latest or level.type.family not in TIMES
+        }
+        showing = [one for one in groupings if needed <= {key.level.full_name for _, key in cuboid.shown(one)}]
+        if not showing or not any(lookup.by for lookup in lookups):
+            return
+        keys = {key.level.full_name: key for key in cuboid.keys}
+        read = dict.fromkeys(level.full_name for lookup in lookups for level, _ in lookup.by)
+        members = ", ', ', ".join(
+            f"{literal(f'{key.level.name} ')}, coalesce(CAST({quote(key.name)} AS VARCHAR), 'null')"
+            for key in filter(None, map(keys.get, read))
+        )
+        tables = " or ".join(sorted({lookup.table for lookup in lookups}))
+        start = literal(f"{NO_ROW}: {factor.name} is null{' for ' if members else ''}")
+        end = literal(
+            f". Add the row to table {tables}, or say what is meant with `coalesce` or"
+            f" `case when {factor.name} is not null then … end`."
+        )
+        is_missing = f"{quote(GROUPING)} IN ({write_numbers(showing)}) AND {quote(factor.name)} IS NULL"
+        yield is_missing, f"error(concat({', '.join(filter(None, [start, members, end]))}))"
+
+
+def _skips_nulls(measure: Measure) -> bool:
+    """Return whether a measure combines or chooses among the values of cells, and passes over those without one."""
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    if isinstance(step, Cumulative | Closing):
+        return not step.merged and not _is_count(measure)
+    if isinstance(step, Per):
+        return not step.picked and not _is_count(measure)
+    return isinstance(step, Siblings | ExtremeMember) and not _is_count(measure)
+
+
+def _is_count(measure: Measure) -> bool:
+    """Return whether a measure counts the cells with a value, so that leaving out the others is its purpose."""
+    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+    return isinstance(step, Per | Cumulative | Siblings) and step.aggregation.name in COUNTS
+
+
+def _handles_null(sql: str, name: str) -> bool:
+    """Return whether the SQL of a formula tests a measure for null, or replaces its null."""
+    column = rf"(?<!\w){re.escape(name)}(?!\w)"
+    return re.search(rf"{column}[^()]*\)* IS (NOT )?NULL|COALESCE\([^,]*{column}", sql) is not None
+
+
+def _write_has_amount(measure: Measure) -> str:
+    """Write the condition that a cell has something to convert. A closed account needs no rate."""
+    return f"{quote(measure.name)} {'<> 0' if measure.type.numeric else 'IS NOT NULL'}"
