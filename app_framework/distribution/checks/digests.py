@@ -9,7 +9,7 @@ A request is a cuboid whose first restriction names one of these kinds:
 | `HASHES`    | buckets, which | a `hash` for each fact in one bucket, which differs also between equal facts      |
 | `KEYS`      | buckets, which | `key`, `member` of the facts in one bucket; without arguments, `n` of all keys    |
 | `TABLE`     | path, columns  | `n`, `digest` of a joined table                                                   |
-| `ROWS`      | path, columns  | `key`, `time`, `value` of each of its rows, and whether its key is `initial`      |
+| `ROWS`      | path, columns  | `key`, `time`, `value` of each of its keys, and whether that is `initial`         |
 | `USED`      | path           | each `key` that facts join, the time `since` of its row, their last time `until`  |
 | `UNMATCHED` | path           | the same, but only where another row could take the place of none or an older one |
 | `MARKER`    | none           | the value of `default: {max: …}` of the level of the cuboid                       |
@@ -126,8 +126,9 @@ class NodeDigests:
         if model:
             for path, readers in _list_readers(model).items():
                 join = self._cube.joins.joins[path]
-                if join.has_columns and join.table.name not in local:  # trees have their own check
-                    self._tables[".".join(path)] = _ComparedTable(join, JoinedTable(join.table.name, readers))
+                if not join.flat and join.table.name not in local:  # trees have their own check
+                    name = ".".join(path).removeprefix(LOOKED_UP)  # the path of a bridge may begin in the same way
+                    self._tables[name] = _ComparedTable(join, JoinedTable(join.table.name, readers))
 
     def add_lookups(self, tables: Iterable[str]) -> None:
         """Compare tables that lookups read, too."""
@@ -300,6 +301,8 @@ class NodeDigests:
         rows = (
             f"SELECT {_write_key(table)}, {_write_hash(join, columns)} AS value FROM {source} WHERE {found or 'true'}"
         )
+        if join.is_bridge:  # all rows of a key together are its value, so a node that lacks one of them differs
+            rows = f"SELECT key, time, bit_xor(DISTINCT value) AS value FROM ({rows}) GROUP BY key, time"
         if table.first_keys is None:
             return cursor.arrow(f"SELECT *, false AS initial FROM ({rows})")
         with cursor.registered("##first", table.first_keys):
@@ -328,7 +331,7 @@ class NodeDigests:
             if (
                 since > view.version
                 or has_lost_keys
-                or (has_other_rows and not joined.allow_correction(changed, cursor.rows))
+                or (has_other_rows and not (table.join.has_columns and joined.allow_correction(changed, cursor.rows)))
             ):
                 return read_all(view)
             if not changed.may_differ(base):
@@ -355,6 +358,8 @@ class NodeDigests:
         tree = self._cube.joins.at(sources)
         join = table.join
         assert join.reference is not None
+        for bridge in tree.list_bridges([join.path]):  # only distinct keys are read, so facts may repeat
+            tree = tree.plus(replace(bridge, is_bridge=False))
         parent = tree.joins[join.path[:-1]]
         source_of = dict(zip(join.reference.target_columns, join.reference.source_columns, strict=True))
         bound = bind(self._cube, cuboid)

@@ -135,6 +135,41 @@ def test_shops_with_their_own_orders_keep_their_results(order, local, limit, is_
         assert world.discovery().get("unchecked_tables") == (None if limit else ["orders"])
 
 
+@pytest.mark.promise
+def test_bridge_rows_that_only_another_node_has_are_not_left_out(distribution):
+    model = {
+        "base": "sales",
+        "derive": False,
+        "keys": {"items": ["item"], "tags": ["item", "tag"], "labels": ["tag"]},
+        "references": ["sales.item -> items.item", "tags.item -> items.item", "tags.tag -> labels.tag"],
+        "dimensions": {"Region": ["region"], "Tag": {"through": "tags", "levels": ["labels.family", "tag"]}},
+        "measures": {"sold": {"count": "*"}},
+    }
+    nodes = []
+    for name, item in (("a", "tea"), ("b", "cup")):
+        rows = {"sales": [{"region": name, "item": item}], "items": [{"item": item}]}
+        rows |= {"tags": [{"item": item, "tag": "new"}], "labels": [{"tag": "new", "family": "age"}]}
+        nodes.append(distribution.data_node(name, rows, **model))
+    a, b = nodes
+    world = distribution.query_node("world", REGIONS)
+    assert world.query(["sold"], ["tag"]).table == {"new": 2}
+
+    b.add("tags", [{"item": "tea", "tag": "hot"}])
+    for query in ({"levels": ["tag"]}, {"where": {"tag": {"none": ["hot"]}}}):
+        with pytest.raises(ServiceUnavailableError, match="tags.* differs"):
+            world.query(["sold"], **query)
+    assert world.query(["sold"]).value == 2
+    world.insert("tags", [{"item": "tea", "tag": "hot"}, {"item": "tea", "tag": "new"}])
+    assert world.query(["sold"], ["tag"]).table == {"hot": 1, "new": 2}
+
+    b.add("labels", [{"tag": "hot", "family": "heat"}])
+    assert "labels" in str(world.error(["sold"], ["family"]))
+    a.add("labels", [{"tag": "hot", "family": "heat"}])
+    assert world.query(["sold"], ["family"]).table == {"age": 2, "heat": 1}
+    a.delete("tags", {"item": "tea"})
+    assert "tags" in str(world.error(["sold"], ["tag"]))
+
+
 @pytest.mark.slow
 def test_a_commit_with_too_many_members_is_not_hidden():
     with DistributionTestHelper(limits=DistributionLimits(members_max=2)) as helper:
