@@ -36,7 +36,8 @@ class TableUse:
     exempt: Collection[str] = ()  # those of declared data cubes, and those that are declared local
     beside_parts: Collection[str] = ()  # those in cubes over divided rows, which cannot have whole copies
     is_refused: bool = False  # whether only feeds may write to the others, because some table has a placement
-    is_divided: bool = False  # whether it has data cubes or query cubes, whose lookups are written node by node
+    looked_up: Collection[str] = ()  # those that query cubes over other nodes look up, and write on all of them
+    compared: Collection[str] = ()  # those that declared data cubes look up, whose copies each query compares
 
 
 class UnplacedTables:
@@ -70,10 +71,12 @@ class UnplacedTables:
     def open(self, behind_cubes: Collection[str]) -> None:
         """Begin to compare the tables of this node with those of the others."""
         others = {*self._use.exempt, *self._followed}
+        others.update(() if self._use.is_refused else self._use.compared)
         self._tables = sorted(
             name for name, table in self._database.tables.items() if not table.placement and name not in others
         )
         self._unsourced = {*self._tables}.intersection(behind_cubes).difference(self._database.file_sources, self._fed)
+        self._unsourced.difference_update(self._use.looked_up)
         self._written |= self._unsourced & self._database.written  # in earlier runs, perhaps on a single node
         self._end_listening = self._node.listen(self._note_view)
         self._node.warning_sources.append(self.list_warnings)
@@ -109,9 +112,8 @@ class UnplacedTables:
 
     def _apply_records(self) -> None:
         """Refuse the writes that would reach only one of several copies, and log the warnings."""
-        holders = {} if self._use.is_divided else self._read_records()[0]
         reasons = {}
-        for name, nodes in holders.items():
+        for name, nodes in self._read_records()[0].items():
             hint = advise_on_table(name, self._use, self._fed, self._database.file_sources)
             reasons[name] = f"it has no placement, so a write would reach only one of the nodes {_join(nodes)}. {hint}"
         self._database.refuse_unplaced_writes(reasons)
@@ -126,7 +128,7 @@ class UnplacedTables:
                 _logger.warning("%s", self._describe(name, nodes))
 
     def _note_write(self, table: str) -> None:
-        if table not in self._written:
+        if table not in self._written and table not in self._use.looked_up:
             self._written.add(table)
             self._due.set()
             self._log_warnings()
@@ -171,6 +173,8 @@ def advise_on_table(table: str, use: TableUse, fed: Collection[str], loaded: Col
     """Return the hint for a table without a placement. The tables that are `loaded` have files as their source."""
     if table in use.beside_parts:
         return "Beside divided rows it cannot have `copies: all`, so keep its rows in a source such as `source.sql`"
+    if table in use.looked_up:
+        return "Write through the query cube that looks it up, or list it in `distribution.local-tables`"
     if table in fed:
         return "With a feed it cannot have `copies: all`. To accept this, list it in `distribution.local-tables`"
     first = "Replace its `source` by `columns`, and give" if table in loaded else "Give"

@@ -68,9 +68,12 @@ class OwnNode:
 
     @asynccontextmanager
     async def serve_lookups(
-        self, registry: DataCubeRegistry, tables: Set[str], guard: WriteGuard
+        self, registry: DataCubeRegistry, tables: Set[str], guard: WriteGuard, *, is_private: bool
     ) -> AsyncIterator[None]:
-        """Accept writes to the tables of a query cube's own lookups, and notify its continuous queries of changes."""
+        """Accept writes to the tables of a query cube's own lookups, and notify its continuous queries of changes.
+
+        A query cube that `is_private` has only the cubes of this node, so its writes reach no other copy of a table.
+        """
         tables = tables & self.database.tables.keys()
         for table in sorted(tables):
             if engine := self.database.tables[table].engine:
@@ -89,7 +92,9 @@ class OwnNode:
         async with AsyncExitStack() as stack:
             if tables:
                 context = registry.context
-                service = TableService(self.database, tables, context.messenger, guard, context.limits)
+                service = TableService(
+                    self.database, tables, context.messenger, guard, context.limits, reaches_all_copies=not is_private
+                )
                 branches = BranchService(self.database, context.messenger, guard)
                 for endpoint, handler in ((WRITE, service.handle), (BRANCH, branches.handle)):
                     subject = context.subjects.of_data(self.name, context.name, endpoint)

@@ -59,6 +59,7 @@ class TableService:
     limits: DistributionLimits
     model: CubeModel | None = None  # computes the members of facts
     concealed_branches: Collection[str] = ()
+    reaches_all_copies: bool = False  # whether the sender writes to every node that has one of the tables
 
     async def handle(self, call: Call) -> bytes:
         """Carry out one step of a write."""
@@ -70,7 +71,7 @@ class TableService:
             raise WriteRefusedError(f"There is no branch {write.branch!r}.", UNKNOWN_BRANCH)
         is_tried = write.branch == MASTER and write.step == "try"  # so that no other node commits it
         if is_tried or (write.step in ("try", "commit") and self.database.tables[write.table].is_logged):
-            self.database.writer.check_writable([write.table], write.branch)
+            self.database.writer.check_writable([write.table], write.branch, is_own=self.reaches_all_copies)
         try:
             reply = await (self._commit if write.step == "commit" else self._try)(write, call.remaining_s)
         except InvalidRowsError as error:
@@ -84,7 +85,8 @@ class TableService:
     async def _commit(self, write: TableWrite, timeout_s: float) -> WriteReply:
         # Every node gets a write to the branch of a placed table, and keeps the rows of its parts.
         is_copied = write.branch != MASTER and self.database.tables[write.table].parts
-        submit = self.database.submit_copy if is_copied else partial(self.database.submit_write, is_sent_to_all=True)
+        submit_write = partial(self.database.submit_write, is_sent_to_all=True, is_own=self.reaches_all_copies)
+        submit = self.database.submit_copy if is_copied else submit_write
         timeout_s = min(timeout_s, self.database.limits.commit_timeout_s)
         with ExitStack() as stack:
             is_long = len(write.body) > LONG_BYTES or write.format not in (None, "json", "arrow")

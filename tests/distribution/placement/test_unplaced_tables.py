@@ -122,6 +122,37 @@ def test_data_cubes_and_local_tables_are_exempt(distribution, start, shop, caplo
     assert (list_warnings(a), list_warnings(b), list_logged(caplog)) == ([], [], set())
 
 
+@pytest.mark.promise
+def test_beside_data_cubes_other_tables_refuse_writes_too(distribution, start, shop):
+    shop["distribution"] = {"data-cubes": {"plans": {"application": "plans"}}}
+    shop["database"]["tables"]["rates"] = {"key": "id", "columns": {"id": "int", "goal": "int"}}
+    shop["schemas"]["Plans"]["cubes"]["plans"]["measures"]["rate"] = {"lookup": "rates.goal", "by": {"id": "id"}}
+    parts = {"seen": {"base": "visits", "measures": {"seen": {"count": "*"}}}}
+    shop["schemas"]["Whole"] = {"cubes": {"whole": {"dimensions": {"Id": ["id"]}, "parts": parts}}}
+    a, _ = start()
+    distribution.advance("1s")
+    for table in ("plans", "rates"):  # queries compare the tables of data cubes
+        a.client.post(f"/database/tables/{table}/rows", json=[{"id": 1}]).raise_for_status()
+    for path in ("/database/tables/visits/rows", "/cubes/whole/tables/visits/rows"):
+        refused = a.client.post(path, json=[{"id": 1}])
+        assert (refused.status_code, "only one of the nodes a and b" in refused.text) == (409, True), refused.text
+
+
+def test_the_lookup_table_of_query_cubes_is_written_only_through_them(distribution, start, shop):
+    measures = {"rate": {"lookup": "visits.goal", "by": {"id": "id"}}}
+    applications = {"plans": {"distributing-levels": ["id"]}}
+    shop["distribution"] = {"local-tables": ["plans"]}
+    querying = {"distribution.query-cubes.world": {"applications": applications, "measures": measures}}
+    _, b, c = start({"a": {"distribution.data-cubes.plans.application": "plans"}, "b": querying, "c": querying})
+    distribution.advance("1s")
+    refused = b.client.post("/database/tables/visits/rows", json=[{"id": 1, "goal": 2}])
+    assert (refused.status_code, "Write through the query cube" in refused.text) == (409, True)
+    b.client.post("/cubes/world/tables/visits/rows", json=[{"id": 1, "goal": 3}]).raise_for_status()
+    distribution.advance("1s")
+    assert [ask(node, "visits", measures=["goal"])["rows"] for node in (b, c)] == [[[3]]] * 2
+    assert list_warnings(c) == []
+
+
 def test_tables_that_cannot_be_local_are_refused(start, shop):
     shop["database"]["references"] = ["orders.customer -> plans.id"]
     shop["distribution"]["local-tables"] = ["visit", "orders", "plans"]
