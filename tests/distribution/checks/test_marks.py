@@ -156,7 +156,7 @@ def test_bridge_rows_that_only_another_node_has_are_not_left_out(distribution):
 
     b.add("tags", [{"item": "tea", "tag": "hot"}])
     for query in ({"levels": ["tag"]}, {"where": {"tag": {"none": ["hot"]}}}):
-        with pytest.raises(ServiceUnavailableError, match="tags.* differs"):
+        with pytest.raises(ServiceUnavailableError, match=r"tags.* differs"):
             world.query(["sold"], **query)
     assert world.query(["sold"]).value == 2
     world.insert("tags", [{"item": "tea", "tag": "hot"}, {"item": "tea", "tag": "new"}])

@@ -125,12 +125,12 @@ def test_an_aggregate_that_would_lack_an_amount_without_a_rate_is_refused(
 
 def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Database) -> None:
     per = {"per": ["currency", "day"], "aggregate": "sum"}
-    for total, value in (
+    for measure, value in (
         ({**per, "of": "or_amount"}, 37),
         ({**per, "of": "or_nothing"}, 0),
         ({**per, "of": "plain", "aggregate": "count"}, 2),
     ):
-        assert build_converting(database, total).query_sync(CubeQuery(measures=["total"])).rows == [(value,)]
+        assert build_converting(database, measure).query_sync(CubeQuery(measures=["total"])).rows == [(value,)]
     cube = build_converting(database, {**per, "of": "plain"})
     shown = cube.query_sync(CubeQuery(measures=["plain"], levels=["currency", "day"]))
     assert shown.column("plain") == [None, 9, 16, None]
