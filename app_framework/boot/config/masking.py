@@ -27,6 +27,12 @@ _URL_LOGIN = re.compile(
     )(?=@)""",
     re.VERBOSE,
 )
+_DRIVER_LOGIN = re.compile(
+    r"""(?<![^\s"'=,]) (?P<before>jdbc:oracle:\w++:) [^\s/@]{1,256}+ / (?P<oracle>"[^"]{,256}+" | [^\s@]{1,256}+) (?=@)
+    # The driver of MySQL for Go. Its password ends at the last @.
+    | (?<![^\s"'=,]) [^\s:@/"'=,]++ : (?!//) (?P<go>\S{1,256}) (?=@(?:tcp[46]?|unix)\()""",
+    re.VERBOSE | re.IGNORECASE,
+)
 _URL_QUERY = re.compile(r"""(?<=\w://)(?P<before>(?:(?!://)[^\s"?])*+\?)[^\s"\\]*[^\s"\\'.,:;)\]>]""")
 _PAIR = re.compile(
     r"""(?<![\w.-])(?P<name>[\w.-]++)\s*=\s*
@@ -69,6 +75,8 @@ def mask_urls(text: str) -> str:
     >>> mask_urls("nats://ana:hunter2@example.org and https://example.org/a.csv?sig=1.")
     'nats://******@example.org and https://example.org/a.csv?******.'
     """
+    if "@" in text:
+        text = _DRIVER_LOGIN.sub(rf"\g<before>{MASK}", text)
     if "://" not in text:
         return text
     return _URL_QUERY.sub(rf"\g<before>{MASK}", _URL_LOGIN.sub(MASK, text))
@@ -100,6 +108,8 @@ def find_embedded_secrets(text: str) -> Iterator[str]:
     for login in _URL_LOGIN.findall(text):
         if password := login.partition(":")[2]:
             yield password
+    for address in _DRIVER_LOGIN.finditer(text):
+        yield address["go"] or address["oracle"].strip('"')
     for authorization in _AUTHORIZATION.finditer(text):
         yield authorization["value"]
     for pair in _find_secret_pairs(text):

@@ -29,6 +29,11 @@ pytestmark = pytest.mark.promise
         ("User Id=ana;Password=can ary", "User Id=ana;Password=#"),
         ("AccountName=shop;AccountKey=canary==;Suffix=net", "AccountName=shop;AccountKey=#;Suffix=net"),
         ("jdbc:sqlserver://db;password=canary;", "jdbc:sqlserver://db;password=#;"),
+        ("ana:can@ary@tcp(db:3306)/shop", "#@tcp(db:3306)/shop"),
+        ("dsn=ana:can/ary@unix(/run/db.sock)/shop", "dsn=#@unix(/run/db.sock)/shop"),
+        ("mysql://ana:canary@tcp(db)/shop", "mysql://#@tcp(db)/shop"),
+        ("jdbc:oracle:thin:ana/canary@//db:1521/shop", "jdbc:oracle:thin:#@//db:1521/shop"),
+        ('jdbc:oracle:oci:ana/"can@ ary"@shop', "jdbc:oracle:oci:#@shop"),
         ("options=-Dtrust.password=canary", "options=-Dtrust.password=#"),
     ],
 )
@@ -44,6 +49,8 @@ def test_a_secret_is_masked_by_its_form(text, shown):
         "http://shop:8080/people/ana@example.org",
         '{"url":"http://shop:8080","mail":"ana@example.org"}',
         "Did you mean http://shop/orders? Then write it.",
+        "jdbc:oracle:thin:@//db:1521/shop",
+        "mailto:ana@example.org",
         "host=db bypass=yes keyboard=de",
         "orders.customer_key = customers.key AND l_orderkey=o_orderkey AND max_tokens = 5",
     ],
@@ -52,7 +59,7 @@ def test_other_texts_stay_readable(text):
     assert scrub(text) == text
 
 
-@pytest.mark.parametrize("piece", ["a://a:", "a://a", "a://a?.", "?.", ":1"])
+@pytest.mark.parametrize("piece", ["a://a:", "a://a", "a://a?.", "?.", ":1", ",a:@", ",jdbc:oracle:a:@"])
 def test_a_long_line_of_a_client_takes_linear_time(piece):
     """Quadratic time would be minutes."""
     assert mask_urls("a://" + piece * 50_000).startswith("a://")
