@@ -6,8 +6,9 @@ import asyncio
 import itertools
 import random
 import shutil
+import sqlite3
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from unittest import mock
 
@@ -171,6 +172,17 @@ async def test_a_backup_succeeds_while_a_transaction_waits_for_a_node_that_is_do
         assert "lacks changes on which its last cluster transactions build" in (await chain.restore(b, "Restored"))[-1]
         assert read_balances(b, "Restored") == [100, 90, 120]
         assert await DocumentBackups.check("Bank", chain.files, chain.content.facts) == []
+
+
+@virtually
+async def test_the_check_finds_a_document_that_was_damaged_before_its_backup(nodes: Nodes) -> None:
+    async with nodes.node("a") as a, nodes.node("b") as b:
+        await open_bank(a, b)
+        chain = Chain(nodes.folder)
+        await chain.extend(a)
+        with closing(sqlite3.connect(chain.files[0], isolation_level=None)) as file:
+            file.execute("UPDATE documents SET body = substr(body, 2) WHERE id = (SELECT min(id) FROM documents)")
+        assert await DocumentBackups.check("Bank", chain.files, chain.content.facts) == ["1 documents are not JSON"]
 
 
 @pytest.mark.parametrize(

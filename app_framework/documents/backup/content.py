@@ -7,6 +7,7 @@ another one. An incremental backup has the changes in the form in which replicas
 from __future__ import annotations
 
 import hashlib
+import json
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
@@ -206,6 +207,8 @@ def check_documents(path: Path, facts: Mapping[str, Any], *, has_functions: bool
             wrong = {name: count for name, count in counted.items() if count != facts[name]}
             if wrong and not has_functions:
                 found.append(f"it has {wrong}, and the backup had { ({name: facts[name] for name in wrong}) }")
+            if broken := _count_broken(connection):
+                found.append(f"{broken} documents are not JSON")
             missing = 0
             changed = 0
             for (digest,) in connection.execute(
@@ -224,6 +227,17 @@ def check_documents(path: Path, facts: Mapping[str, Any], *, has_functions: bool
             return found
     finally:
         file.close()
+
+
+def _count_broken(connection: sqlite3.Connection) -> int:
+    """Return the number of documents that were damaged before the checksum of their backup was computed."""
+    count = 0
+    for (body,) in connection.execute("SELECT CAST(body AS BLOB) FROM documents WHERE NOT json_valid(body)"):
+        try:
+            json.loads(body or "null")  # SQLite also refuses deep nesting
+        except ValueError:
+            count += 1
+    return count
 
 
 def _count_contents(connection: sqlite3.Connection) -> dict[str, Any]:
