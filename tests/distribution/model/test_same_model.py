@@ -5,6 +5,7 @@ from decimal import Decimal
 import pyarrow.compute as pc
 import pytest
 
+from app_framework.olap import QueryError
 from app_framework.testing import CubeTester
 from tests.distribution.shop import MODEL, RATES, REGIONS, open_shop, rate, sale
 
@@ -70,10 +71,22 @@ def of_best(values):
 SALES = [sale(i, "abc"[i % 3], i * i % 7 or None, ("USD", "CHF", None)[i % 5 % 3], i % 4) for i in range(40)]
 AFTER_MERGE = {
     "rate": {"lookup": "rates.rate", "by": {"currency": "currency", "day": "latest(since)"}},
-    "converted": {"formula": "1e0 * amount * rate"},
+    "converted": {"formula": "case when rate is not null then 1e0 * amount * rate end"},
     "total": {"per": ["currency", "day"], "aggregate": "sum", "of": "converted"},
     "of_best": {"python": f"{__name__}:of_best", "of": ["total"], "type": "double"},
 }
+
+
+@pytest.mark.promise
+def test_a_query_cube_refuses_a_total_that_lacks_a_rate(distribution):
+    measures = {"amount": {"sum": "amount"}, **AFTER_MERGE, "converted": {"formula": "1e0 * amount * rate"}}
+    open_shop(distribution, "a", sale(1, "a"), references=[], measures=measures)
+    open_shop(distribution, "b", sale(2, "b", currency="JPY"), references=[], measures=measures)
+    world = distribution.query_node("a", REGIONS, cube="world")
+    assert world.query(["total"], where={"region": "a"}).value == 2
+    for measure in ("total", "of_best"):
+        with pytest.raises(QueryError, match="rate is null for currency JPY, day 3"):
+            world.query([measure])
 
 
 @pytest.mark.slow

@@ -20,6 +20,7 @@ def shop(budget_of="budget", **more):
 
 def test_one_line_joins_the_fact_tables_of_each_node(distribution):
     settings = shop(measures={"left": {"formula": "budget - sold"}})
+    settings["distribution"]["local-tables"] = ["sales", "budgets"]
     nodes = distribution.cluster(Application("shop"), nodes={"a": settings, "b": settings})
     for sold, node in enumerate(nodes):
         node.client.post("/cubes/both/tables/budgets/rows", json={"item": "tea", "amount": 10}).raise_for_status()

@@ -71,7 +71,8 @@ class LookupCheck:
 
     def write_checked(self, view: CuboidView, formula: FormulaMeasure, groupings: Sequence[int]) -> str:
         """Write a formula, with an error in the cells where it is null beside an amount and a lookup without value."""
-        if formula.name not in self._aggregated:
+        # The plan also writes formulas for some calculations, which only choose among their columns.
+        if formula.name not in self._aggregated or not isinstance(self._plan.measure(formula.name), FormulaMeasure):
             return formula.sql
         operands, sql = self._expand(formula)
         operands = [operand for operand in operands if (view, operand.name) in self._plan.required]
