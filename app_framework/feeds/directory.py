@@ -28,6 +28,7 @@ from app_framework.feeds.batch import UNREADABLE_NUMBER
 from app_framework.feeds.feed import FeedState
 from app_framework.feeds.folder import Folder, ScannedFile
 from app_framework.feeds.former_names import FeedLocation, adopt_receipts
+from app_framework.feeds.measured_columns import require_columns
 from app_framework.files.compression import compression_of
 from app_framework.files.formats import FileFormat, format_of
 from app_framework.files.settings import RECOGNISED, FileSettings
@@ -210,6 +211,8 @@ class DirectoryFeed:
     async def _commit(self, reading: AbstractContextManager[Insert], receipt: Receipt) -> Commit:
         with ExitStack() as stack:
             insert = await asyncio.to_thread(stack.enter_context, reading)
+            if not self._rules.settings.over(self._schema.settings).allow_missing_columns:
+                insert = require_columns(insert, self._database.list_measured(self.table))
             pending = self._database.submit_commit(
                 [insert], on_error=self._rules.on_error, timeout_s=self._rules.commit_timeout_s, receipt=receipt
             )

@@ -21,6 +21,7 @@ from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.feeds.autoconfigure import Feeds, FeedsAutoConfiguration
 from app_framework.feeds.folder import Folder
 from app_framework.feeds.health import FeedsHealth
+from app_framework.olap.autoconfigure import OlapAutoConfiguration
 from app_framework.testing import ContextRunner
 from app_framework.testing.virtual_time import until
 
@@ -162,6 +163,33 @@ def test_a_bad_file_is_quarantined_with_its_problems_and_the_next_one_is_taken(s
         "file": "2.csv",
         "problems": [{"row": 2, "column": "id", "reason": "'many' is not an int32"}],
     }
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_file_that_lacks_the_column_of_a_measure_is_refused(tmp_path: Path, is_allowed: bool) -> None:
+    shop = Shop(tmp_path, "allow-missing-columns: true" if is_allowed else "order: name")
+    lacking = {
+        "1.csv": "item\ntea\n",
+        "2.csv": "item\n" + "tea\n" * 30_000,
+        "3.json": '[{"item": "tea"}]',
+        "4.parquet": parquet(pa.table({"item": ["tea"]})),
+    }
+    for name, content in {**lacking, "5.csv": "ID\n5\n", "6.json": '[{"item": "tea"}, {"id": 6}]'}.items():
+        shop.put(name, content)
+    cube = {"dimensions": {"Item": ["item"]}, "measures": {"ids": {"sum": "id"}}}
+    runner = ContextRunner(auto=[DatabaseAutoConfiguration, FeedsAutoConfiguration, OlapAutoConfiguration])
+    runner = runner.directory(tmp_path).properties({"schemas.Shop": {"base": "sales", "cubes": {"sales": cube}}})
+
+    async def run() -> None:
+        async with runner.start():
+            await shop.emptied()
+
+    asyncio.run(run())
+    assert shop.names("done") == [*(lacking if is_allowed else ()), "5.csv", "6.json"]
+    for name in () if is_allowed else lacking:
+        (problem,) = json.loads((shop.incoming / "failed" / f"{name}.problems.json").read_text())["problems"]
+        assert (problem["column"], "`allow-missing-columns: true`" in problem["reason"]) == ("id", True)
 
 
 @pytest.mark.slow

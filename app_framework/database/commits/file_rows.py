@@ -52,6 +52,11 @@ class FileRows:
             raise InvalidRowsError(table.name, problems[:PROBLEMS_MAX])
         self._columns = {names[column.name.casefold()]: column for column in file.columns}
 
+    @property
+    def names(self) -> list[str]:
+        """The columns of the table that the file has."""
+        return [*self._columns]
+
     def rejected(self, limit: int) -> list[RejectedRow]:
         """Return rows that the table cannot take, at most `limit`, in their order."""
         rows = [*self._bad[:limit], *self._file.bad_rows(limit)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 
 from app_framework.olap.model.calculation import Lookup
-from app_framework.olap.model.cube_model import CalculatedMeasure, CubeModel, Measure
+from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, Measure
 from app_framework.olap.model.dimension import MaxDefault
 
 Origins = Mapping[str, Collection[str]]
@@ -22,6 +22,17 @@ def list_looked_up(measures: Iterable[Measure]) -> set[str]:
     """Return the tables in which some measures look up values."""
     calculations = (measure.calculation for measure in measures if isinstance(measure, CalculatedMeasure))
     return {calculation.table for calculation in calculations if isinstance(calculation, Lookup)}
+
+
+def list_measured_columns(model: CubeModel) -> set[tuple[str, str]]:
+    """Return the columns whose values measures aggregate or look up, each as its table and its name."""
+    found = set()
+    for measure in model.measures.values():
+        if isinstance(measure, AggregateMeasure):
+            found |= {(model.joins.joins[path].table.name, column) for path, column in measure.columns}
+        elif isinstance(measure, CalculatedMeasure) and isinstance(measure.calculation, Lookup):
+            found.add((measure.calculation.table, measure.calculation.column))
+    return found
 
 
 def list_marker_tables(model: CubeModel) -> set[str]:
