@@ -69,7 +69,7 @@ class LookupCheck:
                 left += used.uses
         return [operands[name] for name in sorted(operands)], " ".join(part.sql for part in formulas.values())
 
-    def write_checked(self, view: CuboidView, formula: FormulaMeasure, groupings: Sequence[int]) -> str:
+    def write_checked(self, view: CuboidView, formula: FormulaMeasure) -> str:
         """Write a formula, with an error in the cells where it is null beside an amount and a lookup without value."""
         # The plan also writes formulas for some calculations, which only choose among their columns.
         if formula.name not in self._aggregated or not isinstance(self._plan.measure(formula.name), FormulaMeasure):
@@ -78,6 +78,7 @@ class LookupCheck:
         operands = [operand for operand in operands if (view, operand.name) in self._plan.required]
         amounts = [operand for operand in operands if self._reads_facts(operand)]
         has_amount = " OR ".join(map(_write_has_amount, amounts))
+        groupings = sorted(self._plan.required_at(view, formula.name))  # at the others, operands may be left null
         checks = []
         for factor in operands:
             is_number = factor.type.numeric or factor.type.family == "array"

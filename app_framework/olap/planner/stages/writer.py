@@ -188,7 +188,7 @@ class StageWriter:
             # The budget of half a month is unknown. `coalesce` must not take it for no budget.
             is_written = measure.kind == FORMULA and not measure.name.startswith("#")
             unknown = self._plan.list_cut_periods(view, measure.name) if is_written else ()
-            sql = self._lookups.write_checked(view, measure, self._columns.list_groupings(view))
+            sql = self._lookups.write_checked(view, measure)
             return only_if(f"{quote(GROUPING)} NOT IN ({write_numbers(unknown)})" if unknown else "", sql)
         calculation = measure.calculation
         cuboid = view.cuboid
