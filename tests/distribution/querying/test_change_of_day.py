@@ -62,6 +62,8 @@ class Firm:
     ) -> None:
         self.helper = helper
         desk = {**describe_desk(as_of, keep), "distribution.data-cubes.desk.application": "risk"}
+        if as_of is not MARKED:  # no cube reads the markers
+            desk["distribution.local-tables"] = ["closed"]
         cube = {"applications": {"risk": {"distributing-levels": [by]}}, "data-overlap": overlap}
         firm = {"app.profiles.active": "firm", "distribution.query-cubes.firm": cube}
         nodes: Mapping[str, Mapping[str, object]] = {"east": desk, "west": desk, "firm": firm}
