@@ -133,6 +133,11 @@ def test_a_shift_shows_what_the_earlier_month_shows(cubes: Cubes, words: list[An
     assert_same({cell: value for cell, value in moved.items() if cell in expected}, expected)
 
 
+@pytest.mark.slow
+def test_a_shift_finds_the_lookup_of_a_member_that_has_only_a_balance(cubes: Cubes) -> None:
+    test_a_shift_shows_what_the_earlier_month_shows(cubes, [WORDS["lookup by month"], WORDS["closing"]], "rows")
+
+
 PLAIN = {name: ACROSS[name] for name in ("formula", "lookup", "filter", "share", "parent_share", "per")}
 """The words that have no value for a member of which they read no rows."""
 
