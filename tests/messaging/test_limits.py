@@ -209,3 +209,16 @@ def test_a_setting_that_the_servers_do_not_follow_is_named(is_external, more, un
         runner.properties(server | limits).fails()
 
     assert [each.split()[0] for each in caplog.messages if "has no effect" in each] == unused
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("settings", "refused"),
+    [
+        ({"messaging.concurrency": 0}, "messaging.concurrency"),  # no call would ever run
+        ({"nats.streams.LOG": {"subjects": ["log"], "max-age": "90s"}}, "max-age"),  # ids count for two minutes
+    ],
+)
+def test_a_limit_that_is_too_low_to_work_stops_the_start(settings: dict[str, object], refused: str) -> None:
+    with pytest.raises(FrameworkError, match=refused):
+        RUNNER.properties(settings).prepare().check()

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Mapping
 import pytest
 
 from app_framework._internal.trace import current_traceparent, with_traceparent
-from app_framework.errors import ServiceUnavailableError
+from app_framework.errors import ServiceUnavailableError, UserError
 from app_framework.messaging.bus import Message
 from app_framework.messaging.errors import (
     DeadlineExceededError,
@@ -405,5 +405,22 @@ def test_a_plain_request_of_another_program_gets_a_response_too(wire: Wire) -> N
         assert (await a.ask("echo", b"plain", timeout_s=30)).data == b"plain"
         nonsense = {"Af-Timeout": "-1", "Af-Window": "many", "traceparent": "none"}
         assert (await a.ask("echo", b"odd", timeout_s=30, headers=nonsense)).data == b"odd"
+
+    wire.run(talk)
+
+
+@pytest.mark.promise
+def test_other_programs_get_the_status_400_for_an_error_of_the_application(wire: Wire) -> None:
+    class SoldOutError(UserError):
+        code = "SOLD_OUT"
+
+    async def refuse(call: Call) -> bytes:
+        raise SoldOutError("no tea is left")
+
+    async def talk(a: Messenger, b: Messenger) -> None:
+        await b.serve("sell", refuse)
+        await b.flush()
+        headers = (await a.ask("sell", b"", timeout_s=30)).headers
+        assert (headers["Nats-Service-Error-Code"], headers["Nats-Service-Error"]) == ("400", "no tea is left")
 
     wire.run(talk)

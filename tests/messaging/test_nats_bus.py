@@ -21,6 +21,8 @@ from app_framework.messaging.nats_bus import NatsBus
 from app_framework.messaging.nats_client import NatsClient
 from app_framework.messaging.server import NatsServer, free_port
 from app_framework.testing.virtual_time import until
+from tests.certificates import Certificates
+from tests.messaging.company_server import company_server, write_tls
 from tests.messaging.conftest import start_server
 from tests.messaging.standstill import stand_still
 
@@ -371,3 +373,45 @@ def test_a_bus_shows_its_state_and_no_password(shared_server: NatsServer) -> Non
         pass
 
     asyncio.run(talk())
+
+
+@pytest.mark.promise
+def test_a_cancelled_flush_does_not_delay_the_one_behind_it(shared_server: NatsServer) -> None:
+    async def talk() -> None:
+        async with Messenger(await NatsBus.connect(shared_server.connection(), name="a")) as a:
+            cancelled, awaited = (asyncio.ensure_future(a.flush(30)) for _ in range(2))
+            await asyncio.sleep(0)  # both have sent their ping
+            cancelled.cancel()
+            await awaited
+
+    asyncio.run(talk())
+
+
+@pytest.mark.promise
+def test_a_subscription_on_a_connection_that_has_just_ended_is_refused(shared_server: NatsServer) -> None:
+    async def hear(message: Message) -> None: ...
+
+    async def talk() -> None:
+        bus = await NatsBus.connect(shared_server.connection(), name="a")
+        try:
+            await bus.client.close()  # as nats-py does after an error that it takes for final
+            with pytest.raises(DisconnectedError):
+                await bus.subscribe("news", hear)
+        finally:
+            await bus.close()
+
+    asyncio.run(talk())
+
+
+@pytest.mark.promise
+def test_a_server_that_begins_with_tls_is_reached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def talk(address: str) -> None:
+        bus = await NatsBus.connect(NatsConnection((address,), user="shop", password="secret"), name="a")
+        await bus.flush(30)
+        await bus.close()
+
+    monkeypatch.setattr("app_framework.messaging.connection.GREETING_S", 0)
+    certificates = Certificates.made(tmp_path)
+    certificates.install(monkeypatch)
+    with company_server(tmp_path, more=write_tls(certificates, is_first=True)) as server:
+        asyncio.run(talk(f"tls://127.0.0.1:{server.port}"))

@@ -22,7 +22,7 @@ from app_framework.messaging.memory import MemoryNetwork
 from app_framework.messaging.messenger import Call, Messenger, MessengerLimits
 from app_framework.messaging.rpc import TooManyRequestsError
 from app_framework.messaging.stream import FRAME_OVERHEAD_BYTES
-from app_framework.testing.virtual_time import until
+from app_framework.testing.virtual_time import run_virtually, until
 from tests.messaging.conftest import Wire
 from tests.messaging.traces import new_traceparent
 
@@ -485,3 +485,18 @@ async def _exhaust(answer: AsyncIterator[bytes]) -> None:
 async def _nothing() -> AsyncIterator[bytes]:
     for chunk in ():
         yield chunk
+
+
+@pytest.mark.promise
+def test_a_producer_stops_at_once_when_its_reader_leaves() -> None:
+    """Its deadline, or the silence of the reader, would stop it too, but much later."""
+
+    async def talk() -> None:
+        network, numbers = MemoryNetwork(), Numbers()
+        async with Messenger(network.bus("a")) as a, Messenger(network.bus("b")) as b:
+            await b.serve("numbers", numbers)
+            async with aclosing(a.stream("numbers", b"1000000", timeout_s=3600)) as chunks:
+                await anext(chunks)
+            await until(lambda: numbers.closed, timeout_s=0.1)
+
+    run_virtually(talk)

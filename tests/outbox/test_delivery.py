@@ -260,3 +260,19 @@ def test_an_earlier_event_that_commits_late_waits_for_the_one_that_has_begun(ser
             client.post("/actuator/messages", json={"retry": "invoices"})
             tester.wait_until_delivered()
         assert list_billed(address) == [2, 1, 3, 4]
+
+
+@pytest.mark.promise
+def test_a_durable_listener_continues_the_trace_of_the_publisher(sqlite: str) -> None:
+    @component
+    class Clerk:
+        @on_message(durable="clerk")
+        async def note(self, order: OrderPlaced) -> None:
+            self.trace = current_traceparent()
+
+    trace = "0af7651916cd43dd8448eb211c80319c"
+    with make_runner(sqlite, Clerk, router).run() as context, Client(context) as client:
+        tester = MessageTester(context)
+        client.post("/async/1", headers={"traceparent": f"00-{trace}-b7ad6b7169203331-01"}).raise_for_status()
+        tester.wait_until_delivered()
+        assert trace in context[Clerk].trace

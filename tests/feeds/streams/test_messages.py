@@ -351,3 +351,21 @@ def test_tombstones_outlast_a_renamed_key_column_when_the_stream_is_not_read_aga
     distribution.restart(node)
     stream.publish(SUBJECT, trade("gone"), trade("b"))
     assert [*read_outcome(node, fresh=True).rows] == ["a", "b"]
+
+
+@pytest.mark.promise
+def test_messages_that_arrive_together_after_a_quiet_time_are_committed_soon_and_together(
+    distribution: DistributionTestHelper, stream: StreamTester
+) -> None:
+    stream.publish(SUBJECT, trade("a"), trade("b"), trade("c"))
+    node = start(distribution, describe_risk())
+    expected = Outcome(dict.fromkeys("abc", (1, "EMEA", 1)))
+    assert read_outcome(node, fresh=True) == expected
+    for _ in range(4):
+        distribution.advance(1)
+        assert not read_status(node)["trouble"]
+    version = node[Database].version
+    stream.publish(SUBJECT, *map(trade, "defghi"))
+    distribution.advance(0.25)
+    assert read_outcome(node).rows.keys() == {*"abcdefghi"}
+    assert node[Database].version <= version + 2  # the first message does not wait for the others

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 
 import nats
@@ -28,6 +29,7 @@ from app_framework.messaging import (
 from app_framework.messaging.autoconfigure import MessagingAutoConfiguration
 from app_framework.messaging.server import NatsServer
 from app_framework.testing import Client, ContextRunner, DistributionTestHelper, MessageTester
+from app_framework.testing.virtual_time import run_virtually
 from tests.messaging.typed.nats_settings import over_nats
 
 
@@ -259,3 +261,58 @@ def test_listeners_that_would_never_run_are_refused() -> None:
     assert "Did you mean: stock.sold" in bare.yaml("messaging.forward: {billing: [stock.slod]}").fails().description
     with pytest.raises(TypeError, match="Did you mean: item"):
         message("prices.get", key="itme")(GetPrices)
+
+
+@pytest.mark.promise
+def test_a_request_with_a_property_as_its_key_has_a_responder_and_a_listener() -> None:
+    @message("prices.quote", key="article")
+    @dataclass
+    class GetQuote:
+        item: str
+
+        @property
+        def article(self) -> str:
+            return self.item.lower()
+
+    @component
+    class Desk:
+        @on_message
+        async def quote(self, request: GetQuote, stock: Stock, /) -> int:
+            return len(stock.once)
+
+        @on_message
+        async def note(self, request: GetQuote) -> None: ...
+
+    with bare.sources(Stock, Desk).run() as context:
+        assert context[Messages].request_sync(GetQuote("Tea"), int) == 0
+
+
+@pytest.mark.promise
+def test_a_script_gets_messages_without_a_node(tmp_path: Path) -> None:
+    with app.open(directory=tmp_path) as script:
+        assert isinstance(script[Messages], Messages)
+
+
+@pytest.mark.promise
+def test_a_request_that_runs_at_the_stop_still_reaches_other_listeners() -> None:
+    @message("prices.total")
+    @dataclass
+    class GetTotal:
+        item: str
+
+    @component
+    class Till:
+        @on_message
+        async def add_up(self, request: GetTotal, messages: Messages) -> Decimal:
+            begun.set()
+            await asyncio.sleep(0.1)
+            return sum(await messages.request(GetPrices(request.item), list[Decimal]))
+
+    async def ask_and_stop() -> Decimal:
+        async with bare.sources(Stock, Till).start() as context:
+            total = asyncio.ensure_future(context[Messages].request(GetTotal("tea"), Decimal))
+            await begun.wait()
+        return await total
+
+    begun = asyncio.Event()
+    assert run_virtually(ask_and_stop) == Decimal("4.20")
