@@ -28,6 +28,7 @@ MEASURES = {
     "day_before": {"date_shift": "loss", "level": "as_of", "by": "P1D"},
     "so_far": {"cumulative": "loss", "level": "as_of"},
     "change": {"formula": "loss - before"},
+    "place": {"rank": "change", "hierarchy": "Desk"},
 }
 
 
@@ -254,3 +255,45 @@ def test_generated_changes_of_the_day_equal_a_model(seed: int) -> None:
             check("loss", [day], where={"as_of": write_day(day)})
             assert firm.node[Monitor].seen[-1] == ("fails" if isinstance(now := firm.read("loss"), str) else now[0])
         assert outcomes == {False, True}
+
+
+def open_desk(
+    helper: DistributionTestHelper, name: str, days: Mapping[int, int], closed: int, as_of: object = MARKED, **more: Any
+) -> None:
+    """Start a data node without a cluster, which has an amount for each of some days."""
+    trades = [{"as_of": date(2025, 3, day), "desk": name, "amount": amount} for day, amount in days.items()]
+    rows = {"trades": trades, "closed": [{"as_of": date(2025, 3, closed)}]}
+    dimensions = {"AsOf": as_of, "Desk": ["desk"]}
+    measures = {"loss": {"sum": "amount"}}
+    helper.data_node(name, rows, base="trades", derive=False, dimensions=dimensions, measures=measures, **more)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("level", "east", "west", "loss"),
+    [("desk", {3: 3, 4: 4, 5: 5}, {3: 300, 4: 400, 5: 500}, 404), ("as_of", {3: 3}, {4: 400, 6: 600}, 400)],
+)
+def test_the_default_is_the_last_day_that_is_closed_wherever_it_has_rows(
+    distribution: DistributionTestHelper, level: str, east: dict[int, int], west: dict[int, int], loss: int
+) -> None:
+    open_desk(distribution, "east", east, closed=5)
+    open_desk(distribution, "west", west, closed=4)
+    assert distribution.query_node("firm", {"app": [level]}).query(["loss"]).value == loss
+
+
+@pytest.mark.promise
+def test_the_newest_day_is_one_that_all_applications_have(distribution: DistributionTestHelper) -> None:
+    open_desk(distribution, "east", {3: 3, 4: 4}, 1, NEWEST, application="bonds")
+    open_desk(distribution, "west", {3: 300}, 1, NEWEST, application="shares")
+    assert distribution.query_node("firm", {"bonds": [], "shares": []}).query(["loss"]).value == 303
+
+
+@pytest.mark.promise
+def test_only_a_measure_that_reads_a_dropped_day_is_refused(distribution: DistributionTestHelper) -> None:
+    firm = Firm(distribution, NEWEST, keep="last 3 values")
+    for day in (2, 3, 4):
+        firm.book(firm.west, day, 100 * day)
+    for day in (2, 3, 4, 5):
+        firm.book(firm.east, day, day)
+    assert firm.read("change", "place", levels=["desk"]) == ["east", 1, 2]
+    assert "no longer keeps its rows" in firm.read("before", where={"as_of": write_day(3)})

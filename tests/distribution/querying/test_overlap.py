@@ -171,3 +171,31 @@ def test_a_mask_that_hides_nothing_says_so(distribution: DistributionTestHelper)
     assert report.failures == {"world@world": "its data cubes are not divided by 'item.item.item'"}
     assert world.query(["revenue.sum"]).value == 3
     assert a.unmask("item", ["tea"]).complete
+
+
+@pytest.mark.promise
+def test_a_branch_is_read_from_the_replica_that_has_it(world: QueryNode, b: DataNode) -> None:
+    b.create_branch("plan")
+    b.insert("sales", TURKU, branch="plan")
+    assert world.query(["revenue.sum"], ["region"], branch="plan").table == {"Bari": 7, "Oslo": 3, "Turku": 10}
+
+
+@pytest.mark.promise
+def test_of_replicas_that_differ_the_one_with_the_most_rows_is_read(world: QueryNode, b: DataNode) -> None:
+    b.insert("sales", TURKU)
+    assert world.query(["revenue.sum"], where={"region": "Turku"}, unavailable="partial").value == 10
+
+
+@pytest.mark.promise
+def test_a_failover_skips_a_replica_that_is_known_to_be_silent(distribution: DistributionTestHelper) -> None:
+    first, silent, _ = (
+        distribution.data_node(name, {"sales": OSLO}, priority=priority) for priority, name in enumerate("abc", 1)
+    )
+    world = overlapping(distribution)
+    distribution.hold(silent)
+    distribution.advance(distribution.limits.suspect_s * 1.5)
+    distribution.hold(first)
+    running = world.begin(["revenue.sum"])
+    distribution.kill(first)
+    assert running.result().value == 3
+    assert "b" not in world.asked.names

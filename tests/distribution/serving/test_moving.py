@@ -278,7 +278,7 @@ def test_masked_members_of_a_dead_node_are_not_needed(
     assert "node 'b' for region Bari, Pisa," in refusal(world)
 
 
-@pytest.mark.slow
+@pytest.mark.promise
 def test_versions_and_branches_from_before_the_move_are_refused(
     distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
 ) -> None:
@@ -355,3 +355,13 @@ def test_masked_members_may_be_among_those_that_cannot_be_read(spare_engines: En
         a.delete("sales", {"region": "Faro"}, wait=False)
         distribution.advance(2)
         assert total(world) == 29
+
+
+@pytest.mark.promise
+def test_masked_rows_are_missing_while_a_node_is_down_that_may_have_received_them(
+    distribution: DistributionTestHelper, a: DataNode, b: DataNode, world: QueryNode
+) -> None:
+    b.mask("region", ["Rome"])
+    distribution.kill(a)
+    distribution.advance(distribution.limits.suspect_s * 1.5)
+    assert "node 'a' for region Rome" in refusal(world, region="Rome")
