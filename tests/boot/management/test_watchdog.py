@@ -84,6 +84,7 @@ def test_a_blocked_loop_breaks_liveness_and_the_log_says_where_it_stands(caplog:
 def test_it_stops_at_once_and_leaves_no_thread() -> None:
     """However long its interval is."""
     watchdog = Watchdog(Availability(), interval_s=60)
+    earlier = set(threading.enumerate())  # an application of another test's fixture may still run
 
     async def story() -> float:
         watchdog.start()
@@ -92,7 +93,7 @@ def test_it_stops_at_once_and_leaves_no_thread() -> None:
         return time.monotonic() - began_s
 
     assert asyncio.run(story()) < 5
-    assert not [thread for thread in threading.enumerate() if thread.name == "event-loop-watchdog"]
+    assert not [thread for thread in set(threading.enumerate()) - earlier if thread.name == "event-loop-watchdog"]
 
 
 def test_a_loop_that_responds_while_its_stack_is_read_stays_live() -> None:
