@@ -112,13 +112,12 @@ def test_tuples_are_sent_in_the_browser(nodes: Cluster) -> None:
         page.get_by_role("button", name="Send").click()
         expect(page.get_by_text('{"sourcenode":"n1","name":"IBM","value":120.50}')).to_be_visible()
         page.goto(f"{nodes['n2'].url}/studio/tables")
-        for stream in ("DeleteStream", "ReadStream"):
+        for stream, outcome in (("DeleteStream", '"value":120.50}'), ("ReadStream", "has no entry “IBM”")):
             page.get_by_label("Stream").select_option(stream)
             expect(page.get_by_label("Value")).to_be_hidden()
             page.get_by_label("Name").fill("IBM")
             page.get_by_role("button", name="Send").click()
-            value = "120.50" if stream == "DeleteStream" else "null"
-            expect(page.get_by_text(f'"value":{value}}}')).to_be_visible()
+            expect(page.get_by_text(outcome)).to_be_visible()
 
 
 def test_a_transaction_changes_entries_of_one_partition_and_refuses_others(nodes: Cluster) -> None:
