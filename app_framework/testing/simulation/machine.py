@@ -215,8 +215,9 @@ class SimulatedMachine(ProcessHost):
         from anyio._backends import _asyncio as backend
         from anyio._backends._asyncio import AsyncIOBackend
 
-        # anyio has one pool for the whole program, which would mix real and simulated threads.
-        self.replace(backend, "_threadpool", backend.WorkerThreadPool(max_idle_time=None))
+        # anyio has one pool for the whole program, which would mix real and simulated threads. Idle ones set no timers.
+        pool = backend.WorkerThreadPool(max_idle_time=None)  # type: ignore[arg-type]
+        self.replace(backend, "_threadpool", pool)
         real = AsyncIOBackend.current_default_thread_limiter
         limiter_of = cache(lambda _: anyio.CapacityLimiter(40))
         limiter = self._for_processes(real, lambda: limiter_of(OWNER.get()))
