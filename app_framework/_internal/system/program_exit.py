@@ -120,9 +120,7 @@ def list_busy(threads: Iterable[threading.Thread]) -> dict[threading.Thread, Fra
 
 
 def _is_awaited(thread: threading.Thread) -> bool:
-    if isinstance(thread, DaemonThread):
-        return thread.is_working
-    return not thread.daemon or _is_of_anyio(thread)
+    return thread.is_working if isinstance(thread, DaemonThread) else not thread.daemon or _is_of_anyio(thread)
 
 
 def _is_of_anyio(thread: threading.Thread) -> bool:
