@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import Any, cast
 
 from app_framework._internal.tabular.row_problems import RowProblem
 from app_framework.database.commits.file_rows import FileRows
 from app_framework.database.errors import InvalidRowsError
 from app_framework.database.model.changes import IncomingRow, Insert
 from app_framework.files.parsing.csv_layout import known_names
-
-if TYPE_CHECKING:
-    import pyarrow as pa
 
 
 def require_columns(insert: Insert, columns: Collection[str]) -> Insert:
@@ -28,7 +25,7 @@ def require_columns(insert: Insert, columns: Collection[str]) -> Insert:
     if isinstance(rows, FileRows):
         _refuse_missing(insert.table, rows.names, columns)
     elif hasattr(rows, "__arrow_c_stream__"):
-        _refuse_missing(insert.table, cast("pa.RecordBatchReader", rows).schema.names, columns)
+        _refuse_missing(insert.table, cast("Any", rows).schema.names, columns)
     else:
         checked = _check_objects(insert.table, rows, columns)
         return replace(insert, rows=[*checked] if isinstance(rows, list) else checked)

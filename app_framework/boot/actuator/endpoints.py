@@ -9,7 +9,6 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from app_framework import __version__
 from app_framework._internal.concurrency.late_imports import import_in_thread
 from app_framework.boot.actuator.endpoint import (
     Endpoint,
@@ -384,6 +383,8 @@ class StartupEndpoint(Endpoint):
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return the steps."""
+        from app_framework import __version__
+
         return EndpointResponse({"frameworkVersion": __version__, "timeline": self._steps.to_json()})
 
 

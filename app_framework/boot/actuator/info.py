@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
-from app_framework import __version__
 from app_framework._internal.system.machine import processors
 from app_framework.boot.actuator.endpoint import Endpoint, EndpointRequest, EndpointResponse
 
@@ -35,6 +34,8 @@ class InfoEndpoint(Endpoint):
 
     def read(self, request: EndpointRequest) -> EndpointResponse:
         """Return all sections."""
+        from app_framework import __version__
+
         sections: dict[str, object] = {
             "app": dict(self.application),
             "framework": {"name": "app-framework", "version": __version__},
