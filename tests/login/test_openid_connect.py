@@ -190,7 +190,7 @@ VALUES = st.recursive(
 
 
 @pytest.mark.slow
-@settings(max_examples=60, derandomize=True, deadline=None)
+@settings(max_examples=60)
 @given(st.dictionaries(st.sampled_from(["alg", "kid", "crit", "b64", "jwk", "x5c", "typ", "jku"]), VALUES))
 def test_no_header_makes_an_unsigned_token_valid(header: dict[str, Any]) -> None:
     keys = signing_keys({"keys": [key_named("first").as_dict(private=False)]})
