@@ -43,6 +43,12 @@ class ReservePool(QueuePool):
         self._driver = getattr(options.get("dialect"), "driver", None)
         self._has_reported_refusal = False
         self._section = self.logging_name or "sql"
+        self._is_closed = False
+
+    def close(self) -> None:
+        """Close the idle connections, and each other one when it returns. Threads may outlive a cancelled task."""
+        self._is_closed = True
+        self.dispose()
 
     @override
     def connect(self) -> PoolProxiedConnection:
@@ -139,6 +145,8 @@ class ReservePool(QueuePool):
                 self._close_surplus(record)
             else:
                 super()._do_return_conn(record)
+            if self._is_closed:
+                self.dispose()
         finally:
             if ticket is not None:
                 self._admission.release(ticket)

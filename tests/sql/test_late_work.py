@@ -2,6 +2,7 @@
 
 import asyncio
 import sqlite3
+import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -247,6 +248,26 @@ def test_a_reserved_connection_is_closed_when_no_work_waits(shop: Shop) -> None:
         with pytest.raises(sqlite3.ProgrammingError, match="closed"):
             driver.execute("SELECT 1")
     assert engine.pool.status().endswith("in pool: 2 Current Overflow: 0 Current Checked out connections: 0")
+
+
+def test_a_connection_that_returns_after_the_end_of_its_database_is_closed(shop: Shop) -> None:
+    with shop.database.engine.connect() as connection:
+        driver = connection.connection.driver_connection
+        asyncio.run(shop.database.close())
+    with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+        driver.execute("SELECT 1")
+
+
+def test_threads_that_begin_together_share_one_pool(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    together = threading.Barrier(2)
+
+    def create_together(**options: object) -> Engine:
+        together.wait(10)
+        return create_engine(**options)
+
+    monkeypatch.setattr("app_framework.sql.database.create_engine", create_together)
+    with ThreadPoolExecutor(2) as threads:
+        assert set(threads.map(lambda _: shop.database.engine, range(2))) == {shop.database.engine}
 
 
 def test_a_wait_for_other_work_ends_with_the_timeout_of_the_pool(shop: Shop) -> None:
