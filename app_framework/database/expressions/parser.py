@@ -38,6 +38,7 @@ from app_framework.database.expressions.functions import (
     Templates,
     write_extremes,
 )
+from app_framework.database.expressions.needed_values import NEVER, MissingValue
 from app_framework.errors import near_matches
 
 Node = dict[str, object]
@@ -206,6 +207,13 @@ class ExpressionParser:
                         holder[key] = _filled(self._syntax(f'CAST("value" AS {kind})'), {"value": holder[key]})
                         changed = True
         return self._text(tree) if changed else ""
+
+    def write_needs(self, sql: str, columns: Sequence[str]) -> dict[str, str]:
+        """Return the columns that the SQL of an expression may need when they are null, each with the condition."""
+        statement = cast("list[dict[str, Node]]", self._parse(f"{_HEAD}{sql})")["statements"])[0]
+        tree = cast("list[Node]", statement["node"]["select_list"])[0]
+        needs = {column: MissingValue(column, self._text).write_need(tree) for column in columns}
+        return {column: need for column, need in needs.items() if need != NEVER}
 
     def functions(self, text: str) -> frozenset[str]:
         """Return the names of the functions and operators in a text that `read` accepts."""

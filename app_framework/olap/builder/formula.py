@@ -11,7 +11,7 @@ from app_framework.database.expressions.parser import Name, UnresolvedNameError
 from app_framework.errors import near_matches
 from app_framework.olap.builder.calculations import CalculationBuilder
 from app_framework.olap.model.aggregation import ARRAY_KINDS, FORMULA, array_formula
-from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure
+from app_framework.olap.model.cube_model import CalculatedMeasure, FormulaMeasure, Measure, built_on
 from app_framework.olap.model.definition import ConfigurationPath, CubeDefinition, MeasureDefinition
 from app_framework.olap.model.expressions import ExpressionReader
 from app_framework.olap.model.language import FORMS, LOOKUP, OF_EACH, PYTHON
@@ -146,11 +146,16 @@ class FormulaBuilder:
         expression = read if sql == read.sql else None
         if expression is not None and expression.amount is not None:
             sql, kind = expression.amount
+        looked_up = [used for used in uses if self._has_lookup(used)]
         return FormulaMeasure(
             definition.name, definition.kind, definition.text, kind, "derived", (), definition.caption,
             definition.format, definition.description, definition.folder, definition.visible, sql=sql, uses=uses,
             expression=expression, names=frozenset(self._names.get(definition.name, ())),
+            needs=self._reader.database.expressions.write_needs(sql, looked_up) if looked_up else {},
         )  # fmt: skip
+
+    def _has_lookup(self, name: str) -> bool:
+        return any(part.kind == LOOKUP for part in built_on([name], self._measures))
 
     def _resolve(self, parts: tuple[str, ...]) -> Name:
         name = ".".join(parts)

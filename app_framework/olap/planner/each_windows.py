@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import NoReturn
 
 from app_framework._internal.tabular.datatype import BIGINT, DOUBLE
@@ -64,8 +65,9 @@ def counts_rows_again(walk: Cumulative, known: Mapping[str, Measure]) -> bool:
 def replace_operands(formula: FormulaMeasure, names: Mapping[str, str]) -> FormulaMeasure:
     """Return a formula over other measures, given the new name for each one that it uses."""
     spellings = {spelling: quote(new) for old, new in names.items() for spelling in (old, quote(old))}
-    sql = _QUOTED.sub(lambda found: spellings.get(found[0], found[0]), formula.sql)
-    return replace(formula, sql=sql, uses=(*names.values(),), expression=None)
+    rename = partial(_QUOTED.sub, lambda found: spellings.get(found[0], found[0]))
+    needs = {names[name]: rename(need) for name, need in formula.needs.items()}
+    return replace(formula, sql=rename(formula.sql), uses=(*names.values(),), expression=None, needs=needs)
 
 
 def _adds_up(name: str, walk: Cumulative, known: Mapping[str, Measure]) -> bool:

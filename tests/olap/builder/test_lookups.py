@@ -138,6 +138,83 @@ def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Datab
     assert cube.query_sync(CubeQuery(measures=["total"])).rows == [(25,)]
 
 
+LONG = " + 0" * 60
+"""The end of a formula that is too long to be written out in others."""
+
+
+def add_up(database: Database, formula: str, **further: str) -> object:
+    """Return the total of a formula. Two cells have 10 and 20 with a rate, and two have 5 and 7 without one."""
+    formulas = {name: {"formula": text} for name, text in {**further, "cell": formula}.items()}
+    measures = {**MEASURES, **formulas, "total": {"per": ["currency", "day"], "aggregate": "sum", "of": "cell"}}
+    cube = Cube.of(CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=measures), database)
+    return cube.query_sync(CubeQuery(measures=["total"])).rows[0][0]
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    "formula",
+    [
+        "greatest(amount * rate, 0)",
+        "case when rate > 0 then amount * rate else 0 end",
+        "if(amount > 6 and rate > 0, amount * rate, 0)",
+        "case when amount > 8 or rate > 0 then amount else 0 end",
+        "amount * coalesce(rate, newest)",
+        "amount * rate + coalesce(rate, 0)",
+        "coalesce(least(amount * rate, 100), 0)",
+        "array_sum([amount, amount] * rate)",
+        "amount * inner_rate",
+        "coalesce(amount, 0) + inner_cell",
+    ],
+)
+def test_a_formula_that_would_hide_a_missing_rate_is_refused(still: Database, formula: str) -> None:
+    with pytest.raises(QueryError, match="a lookup finds no value for some amounts"):
+        add_up(still, formula, inner_rate=f"greatest(rate, 0){LONG}", inner_cell=f"greatest(amount * rate, 0){LONG}")
+
+
+@pytest.mark.parametrize(
+    ("formula", "expected"),
+    [
+        ("case when amount > 8 then amount * rate else amount end", 37),
+        ("case when amount > 8 then amount * rate end", 25),
+        ("if(amount < 8 or rate < 0, amount, amount * rate)", 37),
+        ("case when rate > 0 and rate is not null then amount * rate end", 25),
+        ("case when amount * rate is null then 1 else greatest(amount * rate, 0) end", 27),
+        ("coalesce(case when amount > 6 then round(amount * rate) end, 1)", 27),
+        ("coalesce(amount, amount * rate)", 42),
+        ("if(amount > 8, inner_cell, 0)", 25),
+    ],
+)
+def test_a_cell_whose_formula_needs_no_rate_is_added(still: Database, formula: str, expected: int) -> None:
+    assert add_up(still, formula, inner_cell=f"amount * rate{LONG}") == expected
+
+
+FORMULAS = st.recursive(
+    st.sampled_from(["amount", "amount * rate", "rate", "0", "6"]),
+    lambda values: st.builds(
+        str.format,
+        st.sampled_from([
+            "({0} - {1})", "greatest({0}, {1})", "least({0}, {1})", "nullif({0}, {1})", "if({0} > {1}, {2}, {3})",
+            "case when {0} > {1} then {2} end", "case when {0} > {1} and {2} > 6 then {3} else 1 end",
+            "case when {0} in ({1}, 5) or not {2} > 6 then 1 when amount > 6 then {3} else 0 end",
+        ]),
+        *[values] * 4,
+    ),
+    max_leaves=16,
+)  # fmt: skip
+
+
+@pytest.mark.slow
+@settings(max_examples=examples(40))
+@given(FORMULAS)
+def test_a_total_that_is_not_refused_is_the_same_with_any_rates(still: Database, formula: str) -> None:
+    try:
+        answered = add_up(still, f"amount + {formula}")
+    except QueryError:
+        return
+    for rate in (-100, 0, 1, 100):
+        assert add_up(still, f"amount + {formula.replace('rate', f'coalesce(rate, {rate})')}") == answered
+
+
 def test_a_user_with_a_rule_learns_only_of_her_own_missing_rates(still: Database) -> None:
     cube = build_converting(still, {"per": ["currency", "day"], "aggregate": "sum", "of": "plain"})
     query = CubeQuery(measures=["total"])

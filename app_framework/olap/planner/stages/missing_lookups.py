@@ -6,10 +6,11 @@ small. So a formula is checked if the query aggregates it, unless it says itself
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 
 from app_framework._internal.tabular.quoting import literal, quote
+from app_framework._internal.worklist import Worklist
+from app_framework.database.expressions.needed_values import NEVER, write_any
 from app_framework.olap.model.aggregation import COUNTS
 from app_framework.olap.model.calculation import Closing, Cumulative, ExtremeMember, Lookup, Per, Siblings
 from app_framework.olap.model.calendar import TIMES
@@ -47,45 +48,56 @@ class LookupCheck:
         self._aggregated.add(name)
         measure = self._plan.measure(name)
         if isinstance(measure, FormulaMeasure):
-            operands, sql = self._expand(measure)
-            for operand in operands:
-                if not _handles_null(sql, operand.name):
-                    self._note_aggregated(operand.name)
+            for formula in self._list_formulas(measure):
+                for operand in formula.needs:
+                    if not isinstance(self._plan.measure(operand), FormulaMeasure):
+                        self._note_aggregated(operand)
         elif isinstance(measure, CalculatedMeasure) and not _is_count(measure):
             for used in measure.uses:
                 self._note_aggregated(used)
 
-    def _expand(self, formula: FormulaMeasure) -> tuple[list[Measure], str]:
-        """Return the operands of a formula that are no formulas, and its SQL with that of the formulas in between."""
-        operands: dict[str, Measure] = {}
-        formulas = {formula.name: formula}
-        left = [*formula.uses]
-        while left:
-            used = self._plan.measure(left.pop())
-            if not isinstance(used, FormulaMeasure):
-                operands[used.name] = used
-            elif used.name not in formulas:
-                formulas[used.name] = used
-                left += used.uses
-        return [operands[name] for name in sorted(operands)], " ".join(part.sql for part in formulas.values())
+    def _list_formulas(self, formula: FormulaMeasure) -> Iterator[FormulaMeasure]:
+        """Yield a formula, and those through which it needs lookups. They were too long to be written out in it."""
+        left = Worklist([formula.name])
+        for part in map(self._plan.measure, left):
+            if isinstance(part, FormulaMeasure):
+                yield part
+                left.add(part.needs)
+
+    def _list_operands(self, view: CuboidView, formula: FormulaMeasure) -> Iterator[Measure]:
+        """Yield the measures in the cells that a formula is computed from, other than formulas."""
+        left = Worklist(formula.uses)
+        for part in map(self._plan.measure, left):
+            if isinstance(part, FormulaMeasure):
+                left.add(part.uses)
+            elif (view, part.name) in self._plan.required:
+                yield part
 
     def write_checked(self, view: CuboidView, formula: FormulaMeasure) -> str:
-        """Write a formula, with an error in the cells where it is null beside an amount and a lookup without value."""
-        # The plan also writes formulas for some calculations, which only choose among their columns.
-        if formula.name not in self._aggregated or not isinstance(self._plan.measure(formula.name), FormulaMeasure):
+        """Write a formula, with an error in the cells where it has an amount and needs a lookup without value."""
+        if formula.name not in self._aggregated or not formula.needs:
             return formula.sql
-        operands, sql = self._expand(formula)
-        operands = [operand for operand in operands if (view, operand.name) in self._plan.required]
+        operands = [*self._list_operands(view, formula)]
         amounts = [operand for operand in operands if self._reads_facts(operand)]
         has_amount = " OR ".join(map(_write_has_amount, amounts))
         groupings = sorted(self._plan.required_at(view, formula.name))  # at the others, operands may be left null
         checks = []
         for factor in operands:
             is_number = factor.type.numeric or factor.type.family == "array"
-            if amounts and is_number and factor not in amounts and not _handles_null(sql, factor.name):
+            if amounts and is_number and factor not in amounts and (need := self._write_need(formula, factor)) != NEVER:
                 for is_missing, reason in self._write_missing(view.cuboid, factor, groupings):
-                    checks.append(f"WHEN {is_missing} AND ({has_amount}) AND ({formula.sql}) IS NULL THEN {reason}")
+                    checks.append(f"WHEN CASE WHEN {is_missing} AND ({has_amount}) THEN {need} END THEN {reason}")
         return f"CASE {' '.join(checks)} ELSE {formula.sql} END" if checks else formula.sql
+
+    def _write_need(self, formula: FormulaMeasure, factor: Measure) -> str:
+        """Write the condition that a formula needs a measure, itself or through other formulas."""
+        needs = [formula.needs.get(factor.name, NEVER)]
+        for name, need in formula.needs.items():
+            if isinstance(operand := self._plan.measure(name), FormulaMeasure):
+                # The choices among deeper formulas are left out, because the number of paths can double with each.
+                inner = write_any(part.needs.get(factor.name, NEVER) for part in self._list_formulas(operand))
+                needs.append(NEVER if inner == NEVER else f"CASE WHEN {need} THEN {inner} END")
+        return write_any(needs)
 
     def _reads_facts(self, measure: Measure) -> bool:
         return any(isinstance(part, AggregateMeasure) for part in self._plan.list_parts(measure.name))
@@ -135,12 +147,6 @@ def _is_count(measure: Measure) -> bool:
     """Return whether a measure counts the cells with a value, so that leaving out the others is its purpose."""
     step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
     return isinstance(step, Per | Cumulative | Siblings) and step.aggregation.name in COUNTS
-
-
-def _handles_null(sql: str, name: str) -> bool:
-    """Return whether the SQL of a formula tests a measure for null, or replaces its null."""
-    column = rf"(?<!\w){re.escape(name)}(?!\w)"
-    return re.search(rf"{column}[^()]*\)* IS (NOT )?NULL|COALESCE\([^,]*{column}", sql) is not None
 
 
 def _write_has_amount(measure: Measure) -> str:
