@@ -51,3 +51,24 @@ def test_a_full_queue_refuses_and_everything_else_goes_on(listening: ContextRunn
         finally:
             leave.set()
         assert [request.result().json() for request in running] == ["done"] * 3
+
+
+def test_a_handler_that_outlives_its_request_keeps_its_thread_until_it_ends(listening: ContextRunner) -> None:
+    router, leave, calls = APIRouter(), threading.Event(), list[int]()
+
+    @router.get("/slow")
+    def slow() -> str:
+        calls.append(1)
+        leave.wait()
+        return "done"
+
+    limits = {"server.threads.max": 1, "server.request-timeout": "100ms"}
+    with listening.sources(router).properties(limits).run() as context:
+        url = f"{context.addresses['http']}/slow"
+        try:
+            while not calls:
+                assert httpx.get(url).status_code == 504
+            assert (httpx.get(url).status_code, calls) == (504, [1])
+        finally:
+            leave.set()
+        assert any(httpx.get(url).is_success for _ in range(100))
