@@ -9,10 +9,12 @@ import asyncio
 import json
 import logging
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from app_framework._internal.concurrency.background import BackgroundTasks
+from app_framework.cluster.errors import NoQuorumError
 from app_framework.cluster.node_store import NodeConsensusStore
 from app_framework.cluster.store.records import RETRY_S, change_record, follow_records
 from app_framework.errors import ServiceUnavailableError, UserError
@@ -62,13 +64,14 @@ class UnplacedTables:
         self._written: set[str] = set()  # those that were written through a cube
         self._logged: set[tuple[str, bool]] = set()
         self._members: Collection[str] = ()
+        self._remembered: dict[str, bytes] = {}  # the records that were known at the start, and not received since
         self._seen: object = None
         self._end_listening: Callable[[], None] = lambda: None
         self._due = asyncio.Event()
         self._tasks = BackgroundTasks("unplaced tables")
         self._database.add_cube_write_listener(self._note_write)
 
-    def open(self, behind_cubes: Collection[str]) -> None:
+    async def open(self, behind_cubes: Collection[str]) -> None:
         """Begin to compare the tables of this node with those of the others."""
         others = {*self._use.exempt, *self._followed}
         others.update(() if self._use.is_refused else self._use.compared)
@@ -78,6 +81,9 @@ class UnplacedTables:
         self._unsourced = {*self._tables}.intersection(behind_cubes).difference(self._database.file_sources, self._fed)
         self._unsourced.difference_update(self._use.looked_up)
         self._written |= self._unsourced & self._database.written  # in earlier runs, perhaps on a single node
+        if self._tables and len(self._node.view().nodes) > 1:
+            with suppress(NoQuorumError):  # without a majority, only its disk tells a node what the others have
+                self._remembered = {entry.key: entry.value for entry in await self._node.known_entries(PREFIX)}
         self._end_listening = self._node.listen(self._note_view)
         self._node.warning_sources.append(self.list_warnings)
         self._note_view(self._node.view())
@@ -95,7 +101,8 @@ class UnplacedTables:
 
     def _read_records(self) -> tuple[Mapping[str, list[str]], set[str]]:
         """Return the tables that other nodes have too, each with all its nodes, and the written ones."""
-        records = [json.loads(entry.value) for entry in self._store.known(PREFIX)]
+        values = self._remembered | {entry.key: entry.value for entry in self._store.known(PREFIX)}
+        records = map(json.loads, values.values())
         others = [record for record in records if record["node"] in self._members and record["node"] != self._node.name]
         holders = {name: [record["node"] for record in others if name in record["tables"]] for name in self._tables}
         written = self._written.union(*(record["written"] for record in others))
@@ -165,7 +172,8 @@ class UnplacedTables:
         return json.dumps(record).encode() if self._tables else None
 
     async def _follow_records(self) -> None:
-        async for _ in follow_records(self._store, PREFIX):
+        async for change in follow_records(self._store, PREFIX):
+            self._remembered.pop(change.key, None)
             self._apply_records()
 
 

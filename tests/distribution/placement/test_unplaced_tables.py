@@ -77,6 +77,18 @@ def test_the_refusal_lasts_while_another_member_has_the_table(distribution, star
     write(a, "plans")
 
 
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_a_node_that_starts_without_a_majority_still_refuses(distribution, start, shop, end):
+    del shop["distribution"]
+    a, b, c = start(3)
+    distribution.advance("30s")
+    for node in (c, b, a):
+        getattr(distribution, end)(node)
+    distribution.restart(a)
+    refused = a.client.post("/database/tables/plans/rows", json=[{"id": 1}])
+    assert (refused.status_code, "only one of the nodes a, b and c" in refused.text) == (409, True)
+
+
 def test_every_node_says_that_each_has_its_own_rows(distribution, start, shop, caplog):
     del shop["distribution"]
     a, b, c = nodes = start(3)
