@@ -8,6 +8,7 @@ from datetime import date
 from decimal import Decimal
 from typing import Any
 
+import pyarrow.compute as pc
 import pytest
 import yaml
 from hypothesis import given, settings, strategies as st
@@ -86,7 +87,7 @@ def test_amounts_are_converted_per_currency_and_day_and_then_added_up(still: Dat
     ]
 
 
-def build_converting(database: Database, total: Mapping[str, Any]) -> Cube:
+def build_converting(database: Database, total: Mapping[str, Any], **further: object) -> Cube:
     """Return a cube whose measure `total` is built on formulas that do not expect a missing rate."""
     measures = {
         **MEASURES,
@@ -95,7 +96,13 @@ def build_converting(database: Database, total: Mapping[str, Any]) -> Cube:
         "of_b": {"filter": "plain", "where": {"shop": "b"}},
         "or_nothing": {"formula": "coalesce(of_b, 0)"},
         "or_amount": {"formula": "coalesce(plain, amount)"},
+        "called": {
+            "python": lambda amount, rate: pc.multiply(amount.cast("double"), rate),
+            "of": ["amount", "rate"],
+            "type": "double",
+        },
         "total": total,
+        **further,
     }
     return Cube.of(CubeDefinition.of("sales", base="sales", dimensions=DIMENSIONS, measures=measures), database)
 
@@ -107,6 +114,7 @@ def build_converting(database: Database, total: Mapping[str, Any]) -> Cube:
         ({"per": ["currency", "day"], "aggregate": "sum", "of": "plain"}, []),
         ({"per": ["currency", "day"], "aggregate": "avg", "of": "of_b"}, ["shop"]),
         ({"per": ["currency"], "aggregate": "sum", "of": "plain_newest"}, []),
+        ({"per": ["currency", "day"], "aggregate": "sum", "of": "called"}, []),
         ({"cumulative": "plain", "level": "day", "aggregate": "sum"}, ["currency", "day"]),
         ({"closing": "plain", "level": "day"}, ["currency"]),
         ({"siblings": "plain", "hierarchy": "Currency", "aggregate": "sum"}, ["currency", "day"]),
@@ -136,6 +144,27 @@ def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Datab
     assert shown.column("plain") == [None, 9, 16, None]
     database.commit([Insert("sales", [{**sale, "amount": f"-{sale['amount']}"} for sale in SALES[2:]])])
     assert cube.query_sync(CubeQuery(measures=["total"])).rows == [(25,)]
+
+
+@pytest.mark.parametrize("of", ["eur", "rate", "at_newest"])
+def test_a_balance_with_a_lookup_has_the_value_of_its_last_day(still: Database, of: str) -> None:
+    by_day = CubeQuery(measures=[of, "total"], levels=["currency", "day"], where={"currency": "USD"})
+    closing = build_converting(still, {"closing": of, "level": "day"})
+    first, second = closing.query_sync(by_day).column(of)
+    assert closing.query_sync(by_day).column("total") == [first, second] != [None, None]
+    assert closing.query_sync(CubeQuery(measures=["total"], levels=["currency"])).rows[1] == ("USD", second)
+    assert build_converting(still, {"opening": of, "level": "day"}).query_sync(by_day).column("total") == [None, first]
+
+
+def test_the_search_for_the_last_day_neither_fails_at_a_missing_rate_nor_skips_it(database: Database) -> None:
+    in_eur = {"per": ["currency", "day"], "aggregate": "sum", "of": "plain"}
+    running = build_converting(database, {"cumulative": "sum", "level": "day", "aggregate": "sum"}, sum=in_eur)
+    assert running.query_sync(CubeQuery(measures=["total"], where={"shop": "a"})).rows == [(25,)]
+    balance = build_converting(database, {"closing": "sum", "level": "day"}, sum=in_eur)
+    assert balance.query_sync(CubeQuery(measures=["total"], where={"shop": "a"})).rows == [(16,)]
+    database.commit([Insert("sales", [{**SALES[0], "day": "2025-01-03"}])])
+    with pytest.raises(QueryError, match="rate is null for currency USD, day 2025-01-03"):
+        balance.query_sync(CubeQuery(measures=["total"], where={"shop": "a"}))
 
 
 LONG = " + 0" * 60

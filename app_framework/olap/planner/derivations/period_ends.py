@@ -48,6 +48,7 @@ from app_framework.olap.planner.derivations.demand import (
 from app_framework.olap.planner.derivations.ignored_filters import find_left_filters
 from app_framework.olap.planner.derivations.own_calendars import mask_foreign_cells
 from app_framework.olap.planner.derivations.own_levels import OwnLevels
+from app_framework.olap.planner.derivations.valued_days import mark_values, search_with_lookups
 from app_framework.olap.planner.running_totals import is_running_total
 from app_framework.olap.planner.windows import has_value
 
@@ -66,6 +67,8 @@ def read_window_at_ends(demand: Demand, walk: Cumulative) -> Derivation | None:
     demand, base, look_back = mask_window(demand, walk, last.path)
     if walk.merged:
         demand, base = _mark_valued_in_any(demand, base)
+    else:
+        demand, base = mark_values(demand, base)
     last = _fit_last_member(demand, replace(last, base=walk.valued_by or base, look_back=look_back))
     if walk.counts_members and find_valued(last.base, demand.known).kind in COUNTS:
         last = replace(last, counts_zero=True)
@@ -137,6 +140,8 @@ def read_balance(demand: Demand, closing: Closing) -> Derivation:
     last = _fit_last_member(demand, last)
     if find_valued(closing.of, demand.known).kind in COUNTS:
         demand, last = _end_with_rows(demand, last)
+    else:
+        demand, last = search_with_lookups(demand, last)
     demand, read = mask_foreign_cells(demand, closing.of)
     end = _leave_filters(demand, closing, AtEnd(f"#each {demand.name}", read, last))
     if not closing.merged:

@@ -25,6 +25,7 @@ from app_framework.olap.model.cube_model import (
 from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView
 from app_framework.olap.planner.derivations.demand import list_calculations
+from app_framework.olap.planner.derivations.valued_days import MARKER
 from app_framework.olap.planner.stages.columns import write_numbers
 
 NO_ROW = "a lookup finds no value for some amounts, which would be left out"
@@ -75,7 +76,8 @@ class LookupCheck:
 
     def write_checked(self, view: CuboidView, formula: FormulaMeasure) -> str:
         """Write a formula, with an error in the cells where it has an amount and needs a lookup without value."""
-        if formula.name not in self._aggregated or not formula.needs:
+        is_marker = formula.name.startswith(MARKER)
+        if not formula.needs or not (is_marker or formula.name in self._aggregated):
             return formula.sql
         operands = [*self._list_operands(view, formula)]
         amounts = [operand for operand in operands if self._reads_facts(operand)]
@@ -86,8 +88,18 @@ class LookupCheck:
             is_number = factor.type.numeric or factor.type.family == "array"
             if amounts and is_number and factor not in amounts and (need := self._write_need(formula, factor)) != NEVER:
                 for is_missing, reason in self._write_missing(view.cuboid, factor, groupings):
-                    checks.append(f"WHEN CASE WHEN {is_missing} AND ({has_amount}) THEN {need} END THEN {reason}")
+                    is_lost = f"CASE WHEN {is_missing} AND ({has_amount}) THEN {need} END"
+                    checks.append(f"WHEN {is_lost} THEN {'1' if is_marker else reason}")
         return f"CASE {' '.join(checks)} ELSE {formula.sql} END" if checks else formula.sql
+
+    def write_checked_result(self, view: CuboidView, function: CalculatedMeasure) -> str:
+        """Write the result of a Python function with the same check. Only a null shows that it needed a lookup."""
+        result = quote(function.name)
+        needs = dict.fromkeys(function.uses, f"{result} IS NULL")
+        formula = FormulaMeasure(
+            function.name, "", "", function.type, "derived", sql=result, uses=(*needs,), needs=needs
+        )
+        return self.write_checked(view, formula)
 
     def _write_need(self, formula: FormulaMeasure, factor: Measure) -> str:
         """Write the condition that a formula needs a measure, itself or through other formulas."""

@@ -227,7 +227,9 @@ class StageWriter:
         applied = quote(f"##applied {self._applications}")
         if self._run_functions is not None:
             applied = self._run_functions(text, parameters, measures)
-        return self._tables.add("applied", f"SELECT * FROM {applied}")
+        results = {quote(measure.name): self._lookups.write_checked_result(view, measure) for measure in measures}
+        checked = ", ".join(f"{sql} AS {column}" for column, sql in results.items() if sql != column)
+        return self._tables.add("applied", f"SELECT *{checked and f' REPLACE ({checked})'} FROM {applied}")
 
 
 def _keep_shown(cuboid: Cuboid, groupings: Collection[int], cells: str) -> str:
