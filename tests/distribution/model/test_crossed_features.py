@@ -178,9 +178,11 @@ def test_calculations_by_levels_and_under_filters(node, cube, calculation):
     shown = {
         filter_: "kind" if "account" in more.get("where", ()) else "account" for filter_, (more, _) in FILTERS.items()
     }
-    by_filter = [node.compare(cube, FEW, [level], filter_, calculation) for filter_, level in shown.items()]
+    refused = [
+        filter_ for filter_, level in shown.items() if not node.compare(cube, FEW, [level], filter_, calculation)
+    ]
     assert sum(map(bool, by_level)) > len(others) / 2
-    assert all(by_filter)
+    assert refused == ["any"] * (calculation == "at by a level"), "only `any` ties the level of `at` to another one"
 
 
 @pytest.mark.slow
