@@ -205,6 +205,13 @@ def test_every_word_of_the_language_has_its_pairs() -> None:
 
 
 @pytest.mark.slow
+def test_a_shift_of_a_fixed_period_has_a_value_in_months_without_rows(cubes: Cubes) -> None:
+    definition, cubes.oracle.measures["before"] = WORDS["shift"]("at a time of units")
+    question = Question(levels=["item", "year", "quarter", "month"], where={"shop": [1, 4]}, totals="grand")
+    assert not cubes.differences("inside", question, {"before": definition})
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("asked", sample(1, ["some", "all"]))
 @pytest.mark.parametrize("word", PAIRS)
 def test_a_word_equals_plain_python_in_every_pair(cubes: Cubes, word: str, asked: str) -> None:
