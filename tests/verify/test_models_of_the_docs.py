@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -80,7 +81,8 @@ def test_results_are_those_of_the_rows(page: Path, block: Block, model: str, tmp
         model = model.replace(name, value)
     (folder / "application.yml").write_text(model)
     read = read_yaml(folder)
-    with Database.open(tables=read.tables, references=read.references) as database:
+    tables = [replace(table, checks={}) for table in read.tables]  # random rows would fail them
+    with Database.open(tables=tables, references=read.references) as database:
         fill(database, 400, Random(1))
         for cube in build_cubes(read.cubes, database):
             assert verify(cube, seconds=SECONDS, questions_max=QUESTIONS).answers > QUESTIONS / 2
