@@ -93,7 +93,6 @@ def use_profile(monkeypatch: pytest.MonkeyPatch, profile: Mapping[str, object]) 
             {"max_result_rows": 100, "result_overflow_mode": "break"},
             {"max_rows_to_group_by": 100, "group_by_overflow_mode": "break"},
             {"max_rows_to_read": 50_000, "read_overflow_mode": "break"},
-            {"max_rows_to_read_leaf": 50_000, "read_overflow_mode_leaf": "break"},
             {"max_rows_in_set": 10, "set_overflow_mode": "break"},
         ],
     ),
@@ -105,6 +104,17 @@ def test_a_limit_of_the_profile_is_a_refusal(
     use_profile(monkeypatch, {"max_block_size": 1_000, **profile})
     with over({"engine": many}).run() as context, pytest.raises(EngineUnavailableError, match=r"(?i)limit"):
         asked(context, levels=["id"], where={"id": [*range(4_000)]})
+
+
+def test_a_limit_for_shards_cuts_no_result(many: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only older servers apply it to a table that is not distributed."""
+    use_profile(monkeypatch, {"max_rows_to_read_leaf": 50_000, "read_overflow_mode_leaf": "break"})
+    with over({"engine": many}).run() as context:
+        try:
+            outcome: object = asked(context, measures=["total"], where={"id": [*range(4_000)]})
+        except EngineUnavailableError as error:
+            outcome = "limit" in str(error).lower()
+    assert outcome in ([(160_000,)], True)
 
 
 def test_other_settings_of_the_profile_change_no_result(many: str, monkeypatch: pytest.MonkeyPatch) -> None:
