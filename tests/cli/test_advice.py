@@ -129,7 +129,7 @@ def test_the_settings_in_messages_lead_to_the_right_table(
     pytest.fail(f"{source} still gives: {message}")
 
 
-@pytest.mark.parametrize("name", sample(4, [*FILES]))
+@pytest.mark.parametrize("name", sample(5, [*dict.fromkeys(["java.csv", *FILES])]))
 def test_the_options_of_af_files_lead_to_a_configuration_with_the_right_table(af: Af, folder: Path, name: str) -> None:
     written(folder, name)
     options: list[str] = []

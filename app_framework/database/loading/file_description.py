@@ -7,7 +7,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from app_framework._internal.tabular.datatype import DOUBLE, DataType, UnknownTypeError
@@ -16,6 +16,7 @@ from app_framework._internal.text.yaml_text import flow, scalar
 from app_framework.database.engine.duckdb import MEMORY, Engine
 from app_framework.files.errors import FileRefusedError
 from app_framework.files.formats import FileFormat
+from app_framework.files.parsing.notation import numbers
 from app_framework.files.reading.column_reading import ColumnReading
 from app_framework.files.reading.file_table import FileReader, FileTable
 from app_framework.files.reading.load_progress import NO_PROGRESS, LoadProgress
@@ -160,6 +161,13 @@ def _needs_conversion(table: FileTable, date_format: str) -> bool:
         is_rare = notation.day is not None and notation not in plain.notations(column.name, column.type)
         if is_rare or notation.unit not in ("", "%") or (is_text and (column.nulls or column.type.numeric)):
             return True
+        if column.type == DOUBLE and not column.is_declared and notation.decimal and not notation.unit:
+            # Its type is recognised again, and `1.0E10` alone would be taken for a code.
+            usual = replace(
+                column, notation=numbers(notation.decimal, notation.thousands, strict=True), is_declared=True
+            )
+            if table.has_row(usual.misfit):
+                return True
     return False
 
 

@@ -235,6 +235,10 @@ class FileTable:
         values = ", ".join(f"{column.value} AS {quote(column.name)}" for column in self.columns)
         return f"SELECT {values} FROM ({self._rows})"
 
+    def has_row(self, condition: str) -> bool:
+        """Return whether the texts of some row meet a condition."""
+        return bool(self.cursor.rows(f"SELECT 1 FROM ({self._rows}) WHERE {condition} LIMIT 1"))
+
     def report(self, count: int) -> str:
         """Return the number of loaded rows, the files and the columns, in one line."""
         names = ", ".join(dict.fromkeys(file.source.name for file in self.files))
