@@ -164,6 +164,8 @@ class NaiveSteps:
     def _write_found(self, name: str, cell: Cell) -> str:
         """Write the condition that a measure finds something for a cell without rows. A count of 0 finds nothing."""
         measure = self.measures[name]
+        if measure.kind == "rank":
+            return f"{self.value(name, cell)} IS NOT NULL AND {self._write_found(measure.argument, cell)}"
         while measure.kind in (*MOVING, "filter", "at") and measure.options.get("aggregate") != "count":
             measure = self.measures[measure.argument]
         is_count = measure.kind in COUNTS or (measure.kind != "siblings" and measure.options.get("aggregate") in COUNTS)
@@ -315,7 +317,7 @@ class NaiveSteps:
         for way in ways:
             for level in self.model.levels.values():
                 is_dated = self.calendars.is_dated(level) and self.calendars.is_dated(way)
-                is_near = self.calendars.is_same_date(level, way) if is_dated else level.dimension == way.dimension
+                is_near = self.calendars.is_same_date(level, way) or (not is_dated and level.dimension == way.dimension)
                 if is_near or level.hierarchy == way.hierarchy:
                     times.add(level)
         return times

@@ -81,7 +81,7 @@ def test_results_are_those_of_the_rows(page: Path, block: Block, model: str, tmp
         model = model.replace(name, value)
     (folder / "application.yml").write_text(model)
     read = read_yaml(folder)
-    tables = [replace(table, checks={}) for table in read.tables]  # random rows would fail them
+    tables = [replace(table, checks={}, array_lengths={}) for table in read.tables]  # random rows fail them
     with Database.open(tables=tables, references=read.references) as database:
         fill(database, 400, Random(1))
         for cube in build_cubes(read.cubes, database):
