@@ -65,7 +65,9 @@ def test_the_tutorial_runs_in_jupyterlab(chromium: Browser, lab: str, tmp_path: 
     # The tables follow a commit to a branch, a definition, and a correction in another frame.
     assert page.evaluate(EXECUTE, 'cube.insert("market", [{"id": 0, "shock": 3.0}], branch="crash")') == "ok"
     expect_totals(scenarios, *map(write_var, [TOTAL, 3 * TOTAL, TOTAL - CREDIT, TOTAL - FX / 2]))
+    first.locator("body").evaluate("(body) => body.classList.add('former')")
     assert page.evaluate(EXECUTE, 'cube.define(shock="10 + 0 * trades")') == "ok"
+    expect(first.locator("body.former")).to_have_count(0)  # the new numbers may arrive before the frame reloads
     expect_totals(first, write_var(10 * TOTAL), "250 values")
     first.get_by_role("button", name="Edit model").click()
     first.get_by_label("Name of Desk").fill("Team")
