@@ -109,12 +109,16 @@ def _copy_system(root: Path) -> None:
     left_out = shutil.ignore_patterns("site-packages", "test", "config-*", "*.opt-?.pyc", "EXTERNALLY-MANAGED")
     shutil.copytree(sysconfig.get_path("stdlib"), standard, ignore=left_out)
     programs = {f"bin/{name}": shutil.which(name) or name for name in PROGRAMS}
-    programs["usr/local/bin/python"] = sys.executable
-    linked = run_program("ldd", *programs.values(), *standard.glob("lib-dynload/*.so"))
+    programs["usr/local/bin/python"] = os.path.realpath(sys.executable)
+    linked = run_program("ldd", *programs.values(), *Path(sysconfig.get_path("stdlib")).glob("lib-dynload/*.so"))
     libraries = re.findall(r"(/\S+) \(0x", linked)
     system = next(Path(each).parent for each in libraries if each.endswith("/libc.so.6"))
     libraries += [str(system / name) for name in MANYLINUX]
-    for place, source in (programs | {each.removeprefix("/"): each for each in libraries}).items():
+    files = dict(programs)
+    for library in libraries:  # a Python from conda-forge finds its own ones relative to itself
+        is_own = sys.base_prefix != "/usr" and Path(library).resolve().is_relative_to(Path(sys.base_prefix).resolve())
+        files[f"usr/local/lib/{Path(library).name}" if is_own else library.removeprefix("/")] = library
+    for place, source in files.items():
         (root / place).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, root / place)
     for name in ("etc", "tmp"):
