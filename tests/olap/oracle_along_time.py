@@ -189,6 +189,7 @@ class Measure:
     adds_rows: bool = False  # whether a result has its cells without rows
     hierarchy: frozenset[str] = frozenset()  # the levels of which it reads other members
     fixes: tuple[str, ...] = ()  # the levels of which `at` names a member
+    found_by: tuple[str, ...] = ()  # the levels without which a lookup has no value
     move: tuple[Period, str] | None = None  # the period and the level of a `date_shift`
 
 
@@ -475,6 +476,8 @@ class Oracle:
         """Return the members of a level of time at which a measure has a value for an account."""
         days = self.cells(account, path_of(level)) if needs_rows else self.list_periods(of, account, path_of(level))
         count = self.measures[of]
+        if needs_rows and count.found_by:
+            days = [finer for day in days for finer in self.cells(day, count.found_by)]
         while count.keeps_counts and not count.adds_rows and not count.carries and not count.reaches:
             count = self.measures[count.of]
         if needs_rows and count.counts:  # the balance of a count has a value on each day with rows

@@ -92,7 +92,10 @@ WORDS: dict[str, Word] = {
     ),
     "lookup": lambda _: (
         {"lookup": "targets.target", "by": {"shop": "of_shop"}},
-        Measure(lambda _, cell: {row["of_shop"]: row["target"] for row in TARGETS}.get(cell.members.get("shop"))),
+        Measure(
+            lambda _, cell: {row["of_shop"]: row["target"] for row in TARGETS}.get(cell.members.get("shop")),
+            found_by=("shop",),
+        ),
     ),
     "filter": lambda of: (
         {"filter": of, "where": {"item": ["tea", "cup"]}},
