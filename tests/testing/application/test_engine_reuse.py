@@ -16,6 +16,7 @@ from app_framework._internal.tabular.errors import DatabaseError
 from app_framework.database import Database, Insert, Source, Table
 from app_framework.database.autoconfigure import DatabaseAutoConfiguration
 from app_framework.database.engine.duckdb import Cursor
+from app_framework.database.engine.engine_pool import SHARED
 from app_framework.database.errors import ModelError
 from app_framework.testing import ContextRunner, DistributionTestHelper
 
@@ -46,6 +47,12 @@ def open_in_context() -> Iterator[Database]:
 def open_on_data_node() -> Iterator[Database]:
     with DistributionTestHelper() as helper:
         yield helper.data_node("a", rows={"t": [{"x": 1}]}, start=False).database
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _without_engines_of_other_files() -> None:
+    """Their settings may differ without any statement: one that has used the disk shows the size of its limit."""
+    SHARED.close()
 
 
 @pytest.fixture
