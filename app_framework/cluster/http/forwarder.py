@@ -170,7 +170,7 @@ class DatabaseForwarder:
             outgoing: the request.
             url: the URL of the node.
             is_last: whether no other node could respond instead, so that this one gets more time.
-            has_fallback: whether this node could serve the request itself, if the other one cannot do that now.
+            has_fallback: whether a further member, such as this node, could serve the request if that one cannot.
 
         Raises:
             NodeUnavailableError: the node does not respond, or this one has another history than the majority.

@@ -53,18 +53,27 @@ async def catch_up_before_serving(databases: DocumentDatabases, database: Docume
 
     Other members may have acknowledged writes meanwhile. Without them, this replica would return old documents, and
     accept conditions that no longer hold. A member that does not report at once is left out, as in a partition.
+    They also acknowledge the writes that the disk of this replica refuses.
+
+    Raises:
+        DatabaseUnavailableError: the disk does not accept changes that another member has.
     """
     view = databases.view_number
     if database.compared_view == view:
         return
 
-    async def compare(node: str) -> None:
-        if (theirs := await databases.known_on(node, database.record)) is not None:
-            await _wait_for_changes(databases, database, node, theirs, SERVING_S)
+    async def is_ahead(node: str) -> bool:
+        theirs = await databases.known_on(node, database.record)
+        return theirs is not None and not await _wait_for_changes(databases, database, node, theirs, SERVING_S)
 
     members, inactive = databases.working_nodes(database.name)
-    await asyncio.gather(*(compare(node) for node in members if node != database.node and node not in inactive))
-    database.compared_view = max(database.compared_view, view)
+    others = tuple(node for node in members if node != database.node and node not in inactive)
+    are_ahead = await asyncio.gather(*map(is_ahead, others))
+    if not database.storage_error:
+        database.compared_view = max(database.compared_view, view)
+    elif any(are_ahead):
+        reason = f"its copy lacks changes that its disk does not accept: {database.storage_error}. Free up disk space"
+        raise DatabaseUnavailableError(database.name, reason, others)
 
 
 async def _wait_for_changes(

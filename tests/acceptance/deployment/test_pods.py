@@ -89,7 +89,6 @@ class Clients:
         lost: the requests without a right response.
         repeated: the attempts that had to be retried, with the step, the pod, the time, and the response.
         written: the acknowledged documents and entries, with their values.
-        outdated: the pod that may lack new documents, because its volume is full.
     """
 
     def __init__(self, pods: Pods) -> None:
@@ -98,7 +97,6 @@ class Clients:
         self.lost: list[str] = []
         self.repeated: list[tuple[str, Pod, float, str]] = []
         self.written: dict[str, int] = {}
-        self.outdated: Pod | None = None
         self.is_over = False
 
     def work(self, name: str) -> None:
@@ -131,9 +129,6 @@ class Clients:
                 status, answer = 0, repr(error).encode()
             if status in (200, 201) and (method != "GET" or value_in(json.loads(answer)) == self.written[path]):
                 return True
-            if status == 404 and pod is self.outdated:
-                number += 1
-                continue
             took_s = time.monotonic() - began_s
             text = f"{status} {method} {path}, {took_s:.1f} s: {answer.decode()}"
             if status not in (0, 503, 504) or time.monotonic() > until_s:
@@ -277,14 +272,15 @@ def test_the_loss_of_a_machine_loses_nothing(pods: Pods) -> None:
     assert [text for _, pod, took_s, text in found.repeated if pod is not lost and took_s < WAITING_S] == []
 
 
-def test_a_full_volume_refuses_writes_and_loses_none(pods: Pods) -> None:
-    """The pod goes on with reads. Its refusals name the volume, and end when there is room."""
+def test_a_full_volume_loses_and_hides_no_write(pods: Pods) -> None:
+    """The pod is the first member of the database, to which the others forward their reads."""
     settle(pods)
+    first = pods.thread(lambda: get(pods[0], "/databases/shop/topology")).result()["nodes"][0]["node"]
     with clients(pods) as found:
-        found.step, found.outdated = "full", pods[1]
-        filling = fill(pods[1].volume)
+        found.step = "full"
+        filling = fill(next(pod for pod in pods if pod.name == first).volume)
         try:
-            wait(pods, "it refuses writes", lambda: bool(found.repeated))
+            wait(pods, "its copy is out of service", lambda: "'rehab'" in explain(pods[0]))
             enough = len(found.written) + 40
             wait(pods, "the others accept writes", lambda: len(found.written) > enough)
         finally:

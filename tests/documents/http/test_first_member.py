@@ -168,6 +168,30 @@ def test_a_member_writes_itself_if_no_earlier_one_can(
     assert written.json()["@id"].endswith("-B")
 
 
+@pytest.mark.promise
+def test_a_member_with_a_full_disk_returns_no_outdated_document(nodes: DocumentCluster, id_: str) -> None:
+    """The others accept the writes that it refuses, for seconds before the supervisor takes it out of service."""
+    first = nodes["a"].databases["Spade"]
+
+    def refuse() -> None:
+        raise DatabaseWriteError("a.db", "database or disk is full")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(first.file, "transaction", refuse)
+        nodes["b"].http.put(f"{DOCS}/{id_}", json={"n": 1}).raise_for_status()
+        for node in nodes.values():
+            assert node.http.get(f"{DOCS}/{id_}").json()["n"] == 1
+            with node.context[DocumentStore].session("Spade") as session:
+                assert session.load(id_) == {"n": 1}
+        refusal = nodes["a"].http.get(f"{DOCS}/{id_}", headers=LOCAL)
+        assert (refusal.status_code, "disk is full" in refusal.json()["detail"]) == (503, True)
+        assert nodes["a"].http.get(f"{DOCS}/{id_}?consistency=stale").json()["n"] == 0
+        nodes["a"].http.put(f"{DOCS}/{id_}", json={"n": 2}).raise_for_status()
+    assert nodes["c"].http.get(f"{DOCS}/{id_}").json()["n"] == 2
+    until_equal(nodes)
+    until(lambda: nodes["a"].http.get(f"{DOCS}/{id_}", headers=LOCAL).status_code == 200, "a serves again")
+
+
 @pytest.mark.slow
 @WHEN
 @pytest.mark.parametrize(
