@@ -586,6 +586,8 @@ def read_cases(folder: Path) -> list[dict[str, Any]]:
     for case in cases:
         if case.get("headers", {}).get("Cookie", "").endswith(UNSTAMPED_SESSION):
             case.update(status=401, answer={})
+        if "lost" in case.get("has", ()) and case["path"].endswith("/query"):  # by default, such a result is refused
+            case["body"]["unavailable"] = "partial"
     return [case for case in cases if case.get("path") not in REMOVED_ROUTES]
 
 
