@@ -9,6 +9,8 @@ from typing import Any
 
 def read_attributes(target: object) -> Mapping[str, Any]:
     """Return the attributes of an object without asking it, because proxies and lazy modules would compute them."""
+    if not type(target).__dictoffset__:  # most values, such as texts and numbers
+        return {}
     descriptor = next((vars(base)["__dict__"] for base in type(target).__mro__ if "__dict__" in vars(base)), None)
     if type(descriptor) not in (GetSetDescriptorType, MemberDescriptorType):
         return {}

@@ -78,8 +78,7 @@ class ImportWatch:
         self._watched: dict[int, object] = {}
         self._snapshots: list[_Snapshot] = []
         self._watch(sources)
-        for module in self._list_new_modules().values():
-            self._watch(_list_held(module))
+        self._watch(_list_held(self._list_new_modules().values()))
 
     @contextlib.contextmanager
     def importing(self, name: str) -> Iterator[None]:
@@ -101,7 +100,7 @@ class ImportWatch:
     def _watch_imported(self, name: str) -> None:
         """Watch the objects of the modules that an import has run."""
         for creator, module in self._list_new_modules().items():
-            snapshots = self._watch(_list_held(module))
+            snapshots = self._watch(_list_held([module]))
             if name not in self._modules or creator == name:
                 continue
             # These objects had no earlier state. Their module ended first, so it cannot have added the importer's code.
@@ -152,12 +151,17 @@ class ImportWatch:
         return snapshots
 
 
-def _list_held(module: object) -> Iterator[object]:
-    """Yield the variables of a module, and the attributes of its objects and classes."""
-    for name, value in read_variables(module).items():
-        if not name.startswith("__"):
-            yield value
-            yield from read_variables(value).values()
+def _list_held(modules: Iterable[object]) -> Iterator[object]:
+    """Yield the variables of modules, and the attributes of their objects and classes."""
+    distinct = {  # most of them are classes that many modules import
+        id(value): value
+        for module in modules
+        for name, value in read_variables(module).items()
+        if not name.startswith("__")
+    }
+    for value in distinct.values():
+        yield value
+        yield from read_variables(value).values()
 
 
 def _take_snapshots(owner: object, part: object) -> Iterator[_Snapshot]:
