@@ -80,6 +80,7 @@ def test_every_kind_of_chart_is_a_valid_figure_without_totals(sales: Cube, kind:
     assert str(sum(sale.amount for sale in SALES)) not in written
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_older_node", [False, True])
 def test_only_sums_and_counts_are_stacked(sales: Cube, monkeypatch: pytest.MonkeyPatch, is_older_node: bool) -> None:
     """An older node does not list the traits of its aggregations."""

@@ -39,6 +39,7 @@ def load(dump: Path, folder: Path) -> str:
     return f"sqlite:///{folder / 'shop.db'}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dump", DUMPS, ids=lambda path: path.parent.name)
 def test_each_waiting_event_arrives_once_in_the_order_of_its_key(dump: Path, tmp_path: Path) -> None:
     address = load(dump, tmp_path)

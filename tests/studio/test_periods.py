@@ -192,6 +192,7 @@ def test_incomplete_fiscal_periods_are_marked(js: Evaluate) -> None:
     assert compare(js, "fiscal", "year quarter", "last fiscal year", None)["marked"] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cube", "members", "partners"),
     [

@@ -95,6 +95,7 @@ def test_an_end_of_the_data_names_the_rows_after_today(tmp_path):
         assert "Data ends on 2014-06-20, apart from rows after today." in notes
 
 
+@pytest.mark.slow
 def test_a_comparison_refuses_a_filter_by_another_name_of_a_date(tmp_path):
     """The page would not know that it has to move this filter."""
     with run_shop(tmp_path, UNTIL_TODAY) as js:

@@ -59,6 +59,7 @@ def test_results_are_those_of_the_rows_of_all_nodes(world: QueryNode, questions:
     assert [reason for reason in report.not_checked.values() if not reason.startswith("an earlier period")] == []
 
 
+@pytest.mark.slow
 def test_a_node_that_is_left_out_is_found(world: QueryNode, monkeypatch: pytest.MonkeyPatch) -> None:
     cells = CellMerger.cells
 

@@ -103,6 +103,7 @@ def test_a_failed_start_ends_with_its_code_while_a_health_check_queries(tmp_path
     assert "thread 'health slow'" in done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_the_sql_endpoint_leaves_no_thread_behind(tmp_path: Path) -> None:
     starters = [WebAutoConfiguration, OlapAutoConfiguration, DatabaseAutoConfiguration, SqlEndpointAutoConfiguration]
     with (

@@ -86,6 +86,7 @@ def test_the_package_around_that_of_the_application_counts_once_it_is_used(
     assert ["shop.fraud.Fraud" in each for each in read_warnings(project.runner("shop.web.main"))] == [True] * is_named
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "importing"),
     [

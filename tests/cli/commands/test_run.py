@@ -29,6 +29,7 @@ def test_a_folder_with_one_file_is_an_application(folder: Path, environ: Callabl
     assert not (folder / "ready.json").exists()
 
 
+@pytest.mark.slow
 def test_a_start_that_fails_says_why_and_leaves_with_1(af: Af, folder: Path) -> None:
     """The place, the spelling that was meant, and no traceback."""
     (folder / "application.yml").write_text("server:\n  prot: 80\n")

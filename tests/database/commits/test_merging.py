@@ -135,6 +135,7 @@ def test_merged_float_keys_replace_the_rows_that_the_engine_takes_for_equal(kind
             assert repr(database.query("FROM merged ORDER BY id")) == repr(database.query("FROM staged ORDER BY id"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrap", "key_type", "references"),
     [

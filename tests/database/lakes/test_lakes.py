@@ -118,6 +118,7 @@ def test_a_table_is_recognised_when_it_is_opened(lake: Lake) -> None:
         assert (table.name, table.source) == ("orders", Source.of(**{lake.kind: lake.path}))
 
 
+@pytest.mark.slow
 def test_a_lost_file_and_a_missing_table_are_refused(lake: Lake, tmp_path: Path) -> None:
     next(lake.path.rglob("*.parquet")).unlink()
     with pytest.raises(ModelError, match="cannot read the table") as refused:
@@ -127,6 +128,7 @@ def test_a_lost_file_and_a_missing_table_are_refused(lake: Lake, tmp_path: Path)
         load(**{lake.kind: tmp_path})
 
 
+@pytest.mark.slow
 def test_only_the_catalog_knows_a_table_that_was_created_again(tmp_path: Path) -> None:
     lake = Iceberg(tmp_path)
     lake.append(make_rows(1))

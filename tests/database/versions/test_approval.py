@@ -41,6 +41,7 @@ def test_one_commit_applies_the_branch_which_then_follows_without_changes(databa
     assert database.fast_forward("plan").result().base == database.version == database.versions[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, 200])
 @pytest.mark.parametrize("column", ["n", "rowid"])
 @pytest.mark.parametrize("follow", [False, True])
@@ -116,6 +117,7 @@ def lose_row(database: Database, table: str) -> tuple[Delete, Insert]:
     return save
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", SAVED)
 @pytest.mark.parametrize("commits", ["di", "d i", "di di di", "id", "d", "id i"])
 def test_ordinary_editing_ends_no_conflict(database: Database, table: str, commits: str) -> None:

@@ -68,6 +68,7 @@ async def replace_in_rivals(node):
     await node.insert(1)
 
 
+@pytest.mark.slow
 def test_all_nodes_remove_the_hidden_one_of_equal_rows():
     async def scenario():
         store = MemoryStore()
@@ -85,6 +86,7 @@ def test_all_nodes_remove_the_hidden_one_of_equal_rows():
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_commit_that_writes_and_deletes_a_row_does_not_settle_its_conflict():
     async def scenario():
         store = MemoryStore()
@@ -98,6 +100,7 @@ def test_a_commit_that_writes_and_deletes_a_row_does_not_settle_its_conflict():
     asyncio.run(scenario())
 
 
+@pytest.mark.slow
 def test_a_node_that_loads_a_branch_between_the_steps_of_a_settlement_has_its_token_and_settles_it():
     async def scenario():
         store = MemoryStore()

@@ -18,6 +18,7 @@ def shop(budget_of="budget", **more):
     }
 
 
+@pytest.mark.slow
 def test_one_line_joins_the_fact_tables_of_each_node(distribution):
     settings = shop(measures={"left": {"formula": "budget - sold"}})
     settings["distribution"]["local-tables"] = ["sales", "budgets"]

@@ -24,6 +24,7 @@ def explain(folder: Path, configuration: dict[str, Any], **more: object) -> str:
     return RUNNER.directory(folder).fails().description
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("source", "words"),
     [

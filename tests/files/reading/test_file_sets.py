@@ -172,6 +172,7 @@ def test_a_misfit_is_reported_instead_of_the_values_of_another_notation() -> Non
     assert "b.csv" not in str(refused.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("others", "values"),
     [

@@ -13,6 +13,7 @@ from app_framework.database import Database, Source, Table
 LARGE = 2**53 + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("exact", "floating", "declared", "values", "warning"),
     [

@@ -121,6 +121,7 @@ def approximate(sums):
     return sums and [total and pytest.approx(total, rel=1e-12, abs=1e-10, nan_ok=True) for total in sums]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", [1e18, 1e308, nan, inf, None])
 def test_a_value_that_came_and_went_leaves_no_trace(value):
     with open_desks(make_trade(0, [0.1, 1.0]), make_trade(1, [0.2, 1.0])) as desks:

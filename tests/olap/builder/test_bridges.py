@@ -33,6 +33,7 @@ def cube(films):
         yield build_cube(database)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_queries_equal_the_model(cube, films, seed):
     chance = random.Random(seed)

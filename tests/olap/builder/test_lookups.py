@@ -146,6 +146,7 @@ def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Datab
     assert cube.query_sync(CubeQuery(measures=["total"])).rows == [(25,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of", ["eur", "rate", "at_newest"])
 def test_a_balance_with_a_lookup_has_the_value_of_its_last_day(still: Database, of: str) -> None:
     by_day = CubeQuery(measures=[of, "total"], levels=["currency", "day"], where={"currency": "USD"})
@@ -200,6 +201,7 @@ def test_a_formula_that_would_hide_a_missing_rate_is_refused(still: Database, fo
         add_up(still, formula, inner_rate=f"greatest(rate, 0){LONG}", inner_cell=f"greatest(amount * rate, 0){LONG}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("formula", "expected"),
     [

@@ -57,6 +57,7 @@ def read_rows(client, cube, **body):
     return client.post(f"/cubes/{cube}/drillthrough", json=body).raise_for_status().json()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cube", KINDS)
 @pytest.mark.parametrize("columns", [["tags", "weight", "id"], []])
 def test_pages_have_each_row_once_although_the_order_has_ties(client, cube, columns):
@@ -77,6 +78,7 @@ def test_an_offset_needs_neither_an_order_nor_a_limit(client, cube):
         assert client.post(f"/cubes/{cube}/drillthrough", json={"offset": wrong}).status_code == 400
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cube", KINDS)
 @pytest.mark.parametrize(
     ("text", "found"),

@@ -46,6 +46,7 @@ def cubes() -> Iterator[tuple[Cube, Cube]]:
         yield forced, plain
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("measure", "levels", "days"),
     [

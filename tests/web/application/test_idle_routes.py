@@ -106,6 +106,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_what_cannot_work_is_named(project: Project, caplog: pytest.LogCaptureFixture, case: str) -> None:
     code, expected = CASES[case]
