@@ -119,6 +119,7 @@ def build_converting(database: Database, total: Mapping[str, Any], **further: ob
         ({"closing": "plain", "level": "day"}, ["currency"]),
         ({"siblings": "plain", "hierarchy": "Currency", "aggregate": "sum"}, ["currency", "day"]),
         ({"max_member": "plain", "level": "currency"}, ["day"]),
+        ({"rank": "plain", "hierarchy": "Currency"}, ["currency", "day"]),
     ],
 )
 def test_an_aggregate_that_would_lack_an_amount_without_a_rate_is_refused(

@@ -12,7 +12,7 @@ from app_framework._internal.tabular.quoting import literal, quote
 from app_framework._internal.worklist import Worklist
 from app_framework.database.expressions.needed_values import NEVER, write_any
 from app_framework.olap.model.aggregation import COUNTS
-from app_framework.olap.model.calculation import Closing, Cumulative, ExtremeMember, Lookup, Per, Siblings
+from app_framework.olap.model.calculation import Closing, Cumulative, ExtremeMember, Lookup, Per, Rank, Siblings
 from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.cube_model import (
     AggregateMeasure,
@@ -152,7 +152,7 @@ def _skips_nulls(measure: Measure) -> bool:
         return not step.merged and not _is_count(measure)
     if isinstance(step, Per):
         return not step.picked and not _is_count(measure)
-    return isinstance(step, Siblings | ExtremeMember) and not _is_count(measure)
+    return isinstance(step, Siblings | ExtremeMember | Rank) and not _is_count(measure)
 
 
 def _is_count(measure: Measure) -> bool:
