@@ -45,7 +45,8 @@ class MissingValue:
         if kind in _DECIDING:
             return self._write_conjunction(parts, _DECIDING[kind])
         if kind == "OPERATOR_COALESCE":
-            return self._write_coalesce(parts, is_expected)
+            # A constant null replaces nothing. It only widens a type, as around amounts.
+            return self._write_coalesce([part for part in parts if not _is_null(part)] or parts, is_expected)
         if kind == "CASE_EXPR":
             branches = [(check["when_expr"], check["then_expr"]) for check in node["case_checks"]]
             return self._write_choice(branches, node["else_expr"], is_expected)
@@ -103,6 +104,12 @@ def _write_case(cases: Sequence[tuple[str, str]], otherwise: str) -> str:
     if all(result == otherwise for _, result in cases):
         return otherwise
     return f"CASE {' '.join(f'WHEN {condition} THEN {result}' for condition, result in cases)} ELSE {otherwise} END"
+
+
+def _is_null(node: Node) -> bool:
+    if node["class"] == "CAST":
+        return all(map(_is_null, _list_parts(node)))
+    return node["class"] == "CONSTANT" and "NULL" in node["literal"]["kind"]
 
 
 def _list_parts(holder: Node | list[Any]) -> Iterator[Node]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import date
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 
 import pyarrow.compute as pc
@@ -17,6 +19,7 @@ from app_framework.database import Database, DatabaseLimits, Insert, InvalidRows
 from app_framework.database.model.changes import Condition, Delete
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, QueryError, build_cubes, read_model
 from app_framework.security.cube_rules import ReadablePart
+from app_framework.testing import CubeTester
 from tests.examples import examples
 from tests.olap import oracle_calculations as oracle
 from tests.olap.oracle import total, values
@@ -132,6 +135,29 @@ def test_an_aggregate_that_would_lack_an_amount_without_a_rate_is_refused(
     assert dollars.rows
 
 
+@pytest.mark.promise
+def test_a_missing_rate_is_refused_whatever_types_the_files_have(tmp_path: Path) -> None:
+    """Numbers with a few decimals in a file get casts in a formula, and these do not say what a null means."""
+    columns = {"whole": ("1", "100"), "cents": ("1.50", "100.25"), "fine": ("0.912345678912345", "100.1")}
+    rows = zip(("EUR", "GBP"), *columns.values(), strict=True)
+    lines = [",".join(row) + "\n" for row in (("currency", *columns), *rows)]
+    (tmp_path / "sales.csv").write_text("".join(lines))
+    (tmp_path / "rates.csv").write_text("".join(lines[:2]))
+    measures: dict[str, Any] = {column: {"sum": column} for column in columns}
+    measures |= {f"{name}_rate": {"lookup": f"rates.{name}", "by": {"currency": "currency"}} for name in columns}
+    cube = {"dimensions": {"Currency": ["currency"]}, "measures": measures}
+    tables = {name: {"source": {"csv": f"{name}.csv"}} for name in ("sales", "rates")}
+    model = {"database": {"tables": tables}, "schemas": {"Shop": {"base": "sales", "cubes": {"sales": cube}}}}
+    (tmp_path / "application.yml").write_text(yaml.safe_dump(model))
+    with CubeTester.from_yaml(tmp_path / "application.yml") as tester:
+        for amount, rate, formula in itertools.product(columns, columns, ("{} * {}_rate", "round({} + {}_rate, 1)")):
+            total = {"per": ["currency"], "aggregate": "sum", "of": "cell"}
+            define = {"cell": {"formula": formula.format(amount, rate)}, "total": total}
+            with pytest.raises(QueryError, match="is null for currency GBP"):
+                tester.query(["total"], define=define)
+        assert tester.query(["total"], define=define, where={"currency": "EUR"}).rows == [(1.8,)]
+
+
 def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Database) -> None:
     per = {"per": ["currency", "day"], "aggregate": "sum"}
     for measure, value in (
@@ -190,6 +216,7 @@ def add_up(database: Database, formula: str, **further: str) -> object:
         "if(amount > 6 and rate > 0, amount * rate, 0)",
         "case when amount > 8 or rate > 0 then amount else 0 end",
         "amount * coalesce(rate, newest)",
+        "amount * coalesce(rate, null)",
         "amount * rate + coalesce(rate, 0)",
         "coalesce(least(amount * rate, 100), 0)",
         "array_sum([amount, amount] * rate)",

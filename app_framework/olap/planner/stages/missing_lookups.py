@@ -22,6 +22,7 @@ from app_framework.olap.model.cube_model import (
     built_on,
     uses_of,
 )
+from app_framework.olap.model.language import LOOKUP
 from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView
 from app_framework.olap.planner.derivations.demand import list_calculations
@@ -137,9 +138,10 @@ class LookupCheck:
         )
         tables = " or ".join(sorted({lookup.table for lookup in lookups}))
         start = literal(f"{NO_ROW}: {factor.name} is null{' for ' if members else ''}")
+        other_cause = "" if factor.kind == LOOKUP else " A lookup is also null on a day without facts of that member."
         end = literal(
             f". Add the row to table {tables}, or say what is meant with `coalesce` or"
-            f" `case when {factor.name} is not null then … end`."
+            f" `case when {factor.name} is not null then … end`.{other_cause}"
         )
         is_missing = f"{quote(GROUPING)} IN ({write_numbers(showing)}) AND {quote(factor.name)} IS NULL"
         yield is_missing, f"error(concat({', '.join(filter(None, [start, members, end]))}))"
