@@ -56,8 +56,11 @@ async def catch_up_before_serving(databases: DocumentDatabases, database: Docume
     They also acknowledge the writes that the disk of this replica refuses.
 
     Raises:
-        DatabaseUnavailableError: the disk does not accept changes that another member has.
+        DatabaseUnavailableError: this replica is no member, or its disk does not accept changes that a member has.
     """
+    if (own := database.record.member(database.node)) is not None and own.state != "member":
+        reason = f"its copy here may lack changes ({own.reason}). To read it anyway, add `consistency=stale`"
+        raise DatabaseUnavailableError(database.name, reason, tuple(databases.working_nodes(database.name)[0]))
     view = databases.view_number
     if database.compared_view == view:
         return

@@ -204,7 +204,7 @@ def test_a_document_is_not_missing_because_its_node_lost_its_starter(tmp_path: P
 
 
 def test_a_copy_that_catches_up_lets_members_respond(nodes: DocumentCluster) -> None:
-    """Unless the client accepts stale data, or no member responds."""
+    """Unless the client accepts stale data. It may lack acknowledged writes, so it is no substitute for them."""
     nodes.create("Group", "a", "b")
     b, path = nodes["b"], "/studio/databases/Group?format=json"
     assert b.http.get(path, headers={"X-No-Forward": "1"}).json()["node"] == "b"
@@ -221,7 +221,9 @@ def test_a_copy_that_catches_up_lets_members_respond(nodes: DocumentCluster) -> 
     before = members["a"]
     members["a"] = replace(before, url="http://127.0.0.1:1")
     try:
-        assert b.http.get(path).json()["node"] == "b"
+        refusal = b.http.get("/databases/Group/docs/x")
+        assert (refusal.status_code, "add `consistency=stale`" in refusal.json()["detail"]) == (503, True)
+        assert b.http.get(f"{path}&consistency=stale").json()["node"] == "b"
     finally:
         members["a"] = before
 
