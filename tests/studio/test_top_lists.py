@@ -121,7 +121,9 @@ class Oracle:
         members = {**column, **dict(zip(self.layout["rows"], path, strict=False))}
         if self.has_branches and level != BRANCH:
             members.setdefault(BRANCH, "master")
-        return dict(self.select(f'"{level}", {MEASURES[self.measure]}', members, "GROUP BY 1"))
+        is_counted = level == BRANCH and not members and self.measure == "orders"  # also a branch without rows
+        zeros: dict[object, int] = dict.fromkeys(MEMBERS[BRANCH], 0) if is_counted else {}
+        return zeros | dict(self.select(f'"{level}", {MEASURES[self.measure]}', members, "GROUP BY 1"))
 
     def list_members(self, path: tuple[object, ...]) -> list[Any]:
         level = self.layout["rows"][len(path)]
@@ -195,6 +197,10 @@ def check_layout(js: Evaluate, copy: DuckDBPyConnection, client: httpx.Client, l
             "Ranked by amount (Total), because there are no numbers for amount (fair).",
         ),
         ({"columns": [BRANCH], "at": []}, "Ranked by amount (master), because Branch has no total."),
+        (
+            {"columns": [BRANCH, "channel"], "at": ["online", "fair"]},
+            "Ranked by amount (online), because there are no numbers for amount (online, fair).",
+        ),
         ({"columns": ["channel"], "at": ["fair"]}, ""),
     ],
 )

@@ -89,7 +89,9 @@ const listCandidates = (source, value, wanted) => {
     const own = Object.keys(members).filter((level) => !isSlicing(level, fields));
     const agreeing = Object.keys(members).filter((level) => Object.hasOwn(wanted, level) && members[level] === wanted[level]);
     const isTotal = own.every((level) => agreeing.includes(level));
-    return { ...column, value: layout.values[column.measure], members, isTotal, closeness: agreeing.length };
+    // An outer level counts more than all inner ones, so the total of the wanted branch comes before a cell of another one.
+    const closeness = agreeing.reduce((sum, level) => sum + 2 ** -Object.keys(wanted).indexOf(level), 0);
+    return { ...column, value: layout.values[column.measure], members, isTotal, closeness };
   });
   const totals = all.filter(({ isTotal }) => isTotal).sort((first, second) => second.closeness - first.closeness);
   const values = [...new Set([value, baseOf(value), ...layout.values])];
