@@ -111,7 +111,7 @@ class CubeTester(Asking):
         """Return a cube of an `application.yml`, from its sections `database` and `schemas`.
 
         Args:
-            source: the folder of the file, or its text.
+            source: the file, its folder, or its text.
             cube: the name of the cube; optional if there is only one.
             node: the name of the node in results.
 

@@ -53,8 +53,10 @@ def read_yaml(
         runner = runner.yaml(source).directory(Path.cwd()).properties({"app.config.location": _NO_FILE})
     elif source.is_dir():
         runner = runner.directory(source)
-    else:
+    elif source.stem == "application":  # its folder `config` belongs to it
         runner = runner.directory(source.parent)
+    else:
+        runner = runner.directory(source.parent).properties({"app.config.location": [source.name]})
     environment = runner.prepare().environment
     database = environment.bind(DatabaseProperties)
     olap = environment.bind(OlapProperties)

@@ -125,6 +125,11 @@ def test_a_model_may_come_from_yaml(tmp_path: Path) -> None:
     (tmp_path / "application.yml").write_text(loaded)
     with CubeTester.from_yaml(tmp_path, "shop") as shop:
         assert shop.query(["sold"], ["city"]) == [("Wien", 3)]
+    (tmp_path / "draft.yml").write_text(loaded.replace("{sum: sold}", "{count: sold}"))
+    with CubeTester.from_yaml(tmp_path / "draft.yml", "shop") as draft:
+        assert draft.query(["sold"], ["city"]) == [("Wien", 1)]
+    with pytest.raises(ConfigurationError, match=r"drafts\.yml"):
+        CubeTester.from_yaml(tmp_path / "drafts.yml", "shop")
 
 
 def test_sections_of_other_starters_are_left_alone() -> None:
