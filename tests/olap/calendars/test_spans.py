@@ -124,6 +124,21 @@ def test_spans_and_cached_calendars_change_no_result(spelling: str, monkeypatch:
                 assert fast == sales.cube.query_sync(query), query.to_dict()
 
 
+@pytest.mark.promise
+def test_a_shift_of_a_shift_fills_days_also_without_spans() -> None:
+    """A measure that does not read spans, such as a rank, keeps the whole query from them."""
+    sales = [{"day": date(2024, month, day), "v": value} for month, day, value in ((1, 2, 5), (3, 31, 1))]
+    define = {
+        "week_before": {"date_shift": "v", "level": "date", "by": "P7D"},
+        "both": {"date_shift": "week_before", "level": "date", "by": "P1M"},
+        "other": {"per": ["date"], "aggregate": "max", "of": "v"},
+    }
+    time = {"Time": {"date": "day", "levels": ["year", "month", "date"]}}
+    with CubeTester.of({"sales": sales}, dimensions=time, measures={"v": {"sum": "v"}}, derive=False) as cube:
+        found = cube.query(["both", "other"], ["date"], define=define)
+    assert found.rows == [(date(2024, 1, 2), None, 5), (date(2024, 2, 9), 5, None), (date(2024, 3, 31), None, 1)]
+
+
 YEAR_TO_DATE: dict[str, Any] = {
     "measures": ["so_far"],
     "levels": ["year", "month"],
