@@ -124,7 +124,7 @@ def test_a_type_changes_node_by_node_and_a_placement_returns_without_an_outage(s
         assert read_totals(nodes) == [121 + 100 * at] * 3
     assert read_total(a.client, where={"tag": 7}) == 320
     del settings["database"]["discard"]
-    save(tmp_path, {name: section for name, section in settings.items() if name != "distribution"})
+    save(tmp_path, settings | {"distribution": {"local-tables": ["plans"]}})
     distribution.stop()
     distribution.start()
     write(b.client, {"where": {"id": 1}})
