@@ -171,6 +171,11 @@ class NaiveCalendars:
         inside = f"SELECT 1 FROM {table} WHERE {DAY} <> {START} AND {DAY} IN ({starts}) LIMIT 1"
         return not self.run(inside)
 
+    def is_complete(self, calendar: NaiveCalendar, level: NaiveLevel) -> bool:
+        """Return whether a level has a member on every day from the first to the last row."""
+        days = f"{named(calendar.table)} WHERE {DAY} BETWEEN {calendar.first} AND {calendar.last}"
+        return not self.run(f"SELECT 1 FROM {days} AND {level.column} IS NULL LIMIT 1")
+
     def is_sorted(self, table: str, levels: Sequence[NaiveLevel]) -> bool:
         """Return whether the members of some levels sort in the order of time, unlike the months of a fiscal year."""
         members = f"ROW({', '.join(level.column for level in levels)})"

@@ -131,7 +131,11 @@ def _find_decided(statement: NaiveStatement, calendars: Sequence[NaiveCalendar])
         return []
     model = statement.model
     free = [level for level in model.levels.values() if level not in (*statement.shown, *model.slicing)]
-    return [level for level in free if all(level in calendar.decided for calendar in calendars)]
+    decided = [level for level in free if all(level in calendar.decided for calendar in calendars)]
+    if all(measure.kind != "date_shift" for measure in statement.built_on(*statement.asked)):
+        return decided
+    # A shift fills no day whose member is unknown, because it has neither rows nor a place in the calendar table.
+    return [level for level in decided if all(statement.calendars.is_complete(one, level) for one in calendars)]
 
 
 def _may_select(
