@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Iterator
 from itertools import chain
@@ -17,7 +18,6 @@ from benchmarks.visits import first_commits, pressure, work
 from benchmarks.visits.by_hand import check_answer, open_sql
 from benchmarks.visits.queries import STEPS, TWELVE, Pivot, generate_unrelated, generate_visits
 from benchmarks.visits.shop import LAYOUTS, Layout, Shop
-from tests.benchmarks.published_texts import squeeze
 
 ROWS = 4_000
 
@@ -83,6 +83,6 @@ def test_a_small_run_gives_every_row(tmp_path: Path, monkeypatch: pytest.MonkeyP
     output = tmp_path / "results.md"
     options = ["--rows", str(ROWS), "--trials", "1", "--baseline", str(ROOT), "--output", str(output)]
     assert program.main(["--only", names, *options]) == 0
-    rows = [line.strip("| ").split(" | ") for line in squeeze(output.read_text(encoding="utf-8")).splitlines()]
+    rows = [re.split(r" *\| *", line.strip("| ")) for line in output.read_text(encoding="utf-8").splitlines()]
     assert [row[-1] for row in rows if row[-1] in names.split(",")] == names.split(",")
     assert [row[3] for row in rows if row[-1] == "visit-star"] == ["3"]

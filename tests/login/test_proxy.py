@@ -140,7 +140,7 @@ def use_cubes(page: Page, url: str) -> None:
     page.get_by_role("article").get_by_role("link").first.click()
     pivot.shows(("Total", "7"), ("cup", "3"), ("pot", "2"), ("tea", "2"))
     page.get_by_role("link", name="Studio", exact=True).click()
-    page.get_by_role("link", name="Lines", exact=True).click()
+    page.get_by_role("link", name="Lines sales").click()
     expect(pivot.table).to_be_visible()
 
 
