@@ -144,7 +144,9 @@ class NaiveCalendars:
 
     def is_same_date(self, level: NaiveLevel, way: NaiveLevel) -> bool:
         """Return whether a level is computed from the date of another one, or is in its calendar table."""
-        date = self._find_date(way, way)
+        times = (other for other in self.model.levels.values() if other.family in TIMES)
+        # A season in a hierarchy of its own has no date below it.
+        date = next(filter(None, (self._find_date(other, way) for other in (way, *times))), None)
         return date is not None and level in (*date.computed, *date.listed)
 
     def is_date(self, level: NaiveLevel) -> bool:
