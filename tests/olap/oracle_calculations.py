@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from calendar import monthrange
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, timedelta
 from itertools import product
@@ -52,6 +52,7 @@ class Cells:
         calculations: the measures that are not those of the cube.
         where: the filters of the query.
         names: its levels.
+        defaults: the filters that the query has only as default members. `at` adds no cells by replacing them.
     """
 
     def __init__(
@@ -61,8 +62,10 @@ class Cells:
         calculations: Mapping[str, Calculate],
         where: Mapping[str, Any],
         names: Sequence[str],
+        defaults: Collection[str] = (),
     ) -> None:
         self.cube = cube
+        self._defaults = defaults
         self._where = where
         self._names = names
         self._beyond: dict[tuple[str, ...], Cells] = {}
@@ -152,6 +155,7 @@ class Cells:
     def list_ways(self, name: str) -> set[frozenset[str]]:
         """Return the hierarchies along which a measure brings values into cells without rows."""
         filtered = {level for name, wanted in self._where.items() for level in self.cube.read_by(name, wanted)}
+        filtered -= {*self._defaults}
         places = [place for part in self._list_parts(name) for place in part.places]
         ways = [place.hierarchy for place in places if place.hierarchy[0] in {*TIMES, *filtered}]
         return {frozenset(way) for way in (*ways, *(part.way for part in self._list_parts(name))) if way}

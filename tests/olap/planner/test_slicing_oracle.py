@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from hypothesis import given, settings, strategies as st
+from hypothesis import example, given, settings, strategies as st
 
 from app_framework.olap import CubeDefinition, CubeQuery
 from tests.examples import examples
@@ -98,6 +98,14 @@ def questions(draw: st.DrawFn) -> dict[str, Any]:
 @pytest.mark.slow
 @settings(max_examples=examples(16, soak=5000))
 @given(FACTS, st.lists(questions(), min_size=1, max_size=8), st.sampled_from(["actual", "plan"]))
+@example(
+    [
+        {"scenario": scenario, "version": 1, "currency": "CHF", "region": "N", "shop": "a", "day": day, "units": 1}
+        for scenario, day in (("actual", date(2024, 2, 2)), ("plan", date(2024, 1, 30)))
+    ],
+    [{"measures": ["week", "in_euro"], "levels": ["day", "scenario"], "where": {}, "totals": "none"}],
+    "actual",
+)
 def test_measures_never_combine_members_of_a_slicing_hierarchy(
     facts: list[dict[str, Any]], asked: list[dict[str, Any]], default: str
 ) -> None:
@@ -188,7 +196,7 @@ class SlicingOracle:
         own = CHOOSING.get(name, [])
         where = {**question["where"], **{first: member for first, member in open_.items() if first not in own}}
         kept = [row for row in self._cube.facts if self._cube.keeps(row, where)]
-        return oracle.Cells(self._cube, kept, CALCULATIONS, where, question["levels"])
+        return oracle.Cells(self._cube, kept, CALCULATIONS, where, question["levels"], open_)
 
     def _list_carried(
         self, question: Mapping[str, Any], open_: Mapping[str, Any], levels: Sequence[str]
