@@ -139,6 +139,21 @@ def test_a_shift_of_a_shift_fills_days_also_without_spans() -> None:
     assert found.rows == [(date(2024, 1, 2), None, 5), (date(2024, 2, 9), 5, None), (date(2024, 3, 31), None, 1)]
 
 
+@pytest.mark.promise
+def test_a_month_without_rows_has_its_balance_under_a_filter_by_an_expression() -> None:
+    sales = [{"day": date(2024, month, day), "v": value} for month, day, value in ((2, 6, 7), (4, 3, 1))]
+    define = {
+        "workday": {"expression": "isodow(date) < 6"},
+        "most": {"cumulative": "v", "level": "date", "aggregate": "max"},
+        "balance": {"closing": "v", "level": "date"},
+        "before": {"date_shift": "v", "level": "month", "by": "P1M"},
+    }
+    time = {"Time": {"date": "day", "levels": ["year", "month", "date"]}}
+    with CubeTester.of({"sales": sales}, dimensions=time, measures={"v": {"sum": "v"}}, derive=False) as cube:
+        found = cube.query(["most", "balance", "before"], ["year", "month"], where={"workday": True}, define=define)
+    assert found.rows == [(2024, 2, 7, 7, None), (2024, 3, 7, 7, 7), (2024, 4, 7, 1, None)]
+
+
 YEAR_TO_DATE: dict[str, Any] = {
     "measures": ["so_far"],
     "levels": ["year", "month"],

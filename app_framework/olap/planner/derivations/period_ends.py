@@ -264,5 +264,6 @@ def _fit_last_member(demand: Demand, last: LastMember) -> LastMember:
         accounts += tuple(level for level in key_levels if level.is_kept and not own_levels.lacks(level))
         context += tuple(filter_ for filter_ in demand.filters if all(level.is_kept for level in read_by(filter_)))
     calendar = demand.time.find_calendar(demand.cuboid.of(last.applications), last.path).calendar
-    decided = frozenset(level for level in (*calendar.levels, *key_levels) if decides(last.path, level))
+    computed = [level for filter_ in demand.filters for level in read_by(filter_) if level.computed]  # not columns
+    decided = frozenset(level for level in (*calendar.levels, *key_levels, *computed) if decides(last.path, level))
     return replace(last, context=context, own=tuple(dict.fromkeys(accounts)), decided=decided)
