@@ -164,8 +164,8 @@ def test_every_way_has_the_same_result(ways: Ways, count: int) -> None:
         text = computed(question, measures)
         if reason := ways.refusal(text):
             assert any(each in reason for each in REASONS), (text, reason)
-            text, left = computed(question, aggregated), len(question.levels) + len(aggregated)
-            truth = [row[:left] for row in truth]
+            text = computed(question, aggregated)
+            truth = ways.query(question, aggregated)  # the calculations may have added rows
         assert equal(ways.sql(text), truth), text
 
 
