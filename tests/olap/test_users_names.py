@@ -222,6 +222,10 @@ def test_tables_may_be_called_like_temporary_ones() -> None:
     assert [*run_on_one_node(shop)] == record(run_on_one_node)[0]
 
 
+def test_a_level_may_be_called_like_the_ends_of_a_window() -> None:
+    assert [*run_on_two_nodes(Shop({"Shop": "last"}))] == record(run_on_two_nodes)[0]
+
+
 @pytest.mark.slow
 def test_a_table_of_lookups_may_be_called_like_that_of_a_query_cube() -> None:
     assert [*run_on_two_nodes(Shop({"Rates": "Rows"}))] == record(run_on_two_nodes)[0]

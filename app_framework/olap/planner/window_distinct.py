@@ -75,7 +75,7 @@ SELECT place AS {_FROM}, CAST(sum(sum(change)) OVER (ORDER BY place) AS BIGINT) 
 
 def bitmaps_around(cells: str, around: str, bitmaps: str) -> str:
     """Write the cells in order, each with its bitmap, and the places of the first and the last cell in its window."""
-    columns = f"{PLACE}, first, last, CAST({bitmaps} AS BLOB) AS bitmap"
+    columns = f"{PLACE}, r.first, r.last, CAST({bitmaps} AS BLOB) AS bitmap"
     return f"SELECT {columns} FROM {cells} JOIN {around} AS r USING ({PLACE}) ORDER BY {PLACE}"
 
 
