@@ -337,6 +337,7 @@ class MovingDay(BadDay):
         self.world = distribution.query_node("world", {"app": self.levels}, data_overlap=overlap)
         self.masked: dict[tuple[str, str], list[asyncio.Task[MaskReport]]] = {}
         self.hidden: set[str] = set()
+        self.first_owns = {name: set(regions) for name, regions in self.owns.items()}
 
     def row(self, region: str) -> dict[str, object]:
         """Return the only row of a region."""
@@ -418,6 +419,8 @@ class MovingDay(BadDay):
             return
         told: list[Any] = [each["members"] for each in answer.missing]
         missing = {region for members in told for region in members.get("region") or REGIONS} | self.hidden
+        for node in (str(each["node"]) for each in answer.missing if "reason" not in each):
+            missing |= self.owns[node] - self.first_owns[node]  # it may have fallen silent before it announced them
         expected = {region: self.whole[region] for region in where.get("region", REGIONS)}
         assert answer.table.items() <= expected.items()
         assert expected.keys() - answer.table.keys() <= missing
@@ -462,16 +465,34 @@ class MovingDay(BadDay):
         self.masked.pop((name, region), None)
 
 
+@pytest.mark.promise
+def test_a_silent_node_is_needed_for_members_that_no_other_one_has(distribution: DistributionTestHelper) -> None:
+    """It may have got their first rows after it was cut off."""
+    distribution.data_node("a", {"sales": [{"region": "N", "revenue": 1}]})
+    b = distribution.data_node("b", {"sales": [{"region": "S", "revenue": 2}]})
+    world = distribution.query_node("world", {"app": ["region"]})
+    assert world.query(["revenue.sum"], where={"region": "W"}).value is None
+    distribution.hold("b")
+    b.add("sales", [{"region": "W", "revenue": 4}], wait=False)
+    distribution.advance(1)
+    distribution.kill(b)
+    distribution.advance(10)
+    for regions in ("W", ["N", "W"], {"from": "T"}):
+        assert "needs node 'b'" in str(world.error(["revenue.sum"], where={"region": regions}))
+    assert world.query(["revenue.sum"], where={"region": "N"}).value == 1
+
+
 def is_complete(masking: asyncio.Task[MaskReport]) -> bool:
     """Return whether all query cubes know a mask."""
     return masking.done() and not masking.cancelled() and masking.exception() is None and masking.result().complete
 
 
-@pytest.mark.parametrize("seed", seeds(0, 34_980_704))
+@pytest.mark.parametrize("seed", seeds(0, 34_980_704, 71_699_533))
 def test_rows_that_move_are_in_every_result_or_there_is_none(seed: int, spare_engines: EnginePool) -> None:
     """In whichever order rows are copied, masked and deleted, and whoever dies meanwhile.
 
-    With the second seed, a node dies before its newest members could be fetched.
+    With the second seed, a node dies before its newest members could be fetched, and with the third before it
+    has announced them.
     """
     with DistributionTestHelper(seed=seed, engines=spare_engines) as distribution:
         MovingDay(distribution, seed).run(STEPS)

@@ -241,6 +241,25 @@ class RoutingTable:
             if any(hidden.values()) and (moved := self._held(replace(holder, members=members), filters)):
                 yield MissingDataCube(holder.id, holder.node, moved)
 
+    def list_possible_owners(self, where: Sequence[NamedFilter], usable: Set[str]) -> list[MissingDataCube]:
+        """Return the data cubes that cannot be queried, if conditions ask for members that no data cube has.
+
+        Any of them may have got such a member since it sent its own. Replicas stand in for each other instead.
+        """
+        silent = [holder for holder in self.holders.values() if holder.id not in usable]
+        if self.overlap or not silent:
+            return []
+        filters = {level.name: _find_filters(level, where) for level in self.levels}
+        if not any(self._asks_for_unknown(level, tests) for level, tests in filters.items() if tests):
+            return []
+        return [MissingDataCube(holder.id, holder.node) for holder in silent if self._held(holder, filters) is None]
+
+    def _asks_for_unknown(self, level: str, tests: Sequence[_Test]) -> bool:
+        known = frozenset[object]().union(*(self.list_held(id_, level) for id_ in self.holders))
+        if listed := [frozenset(test.members) for test in tests if isinstance(test, In | _Paths)]:
+            return bool(_passing(listed[0], tests) - known)
+        return not _passing(known, tests)
+
     @cached_property
     def _hidden(self) -> Mapping[str, Members]:
         """The masked members that no data cube serves, by level."""
