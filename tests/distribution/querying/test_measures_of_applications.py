@@ -97,6 +97,13 @@ def test_a_day_with_only_returns_is_no_sibling_of_a_running_mean_of_sales(dated:
     assert answer.rows[0][2:4] == (date(2024, 1, 2), 1)
 
 
+@pytest.mark.slow
+def test_a_shift_adds_no_month_to_all_members(dated: QueryNode) -> None:
+    levels = ["year", "month"]
+    define = {"before": {"date_shift": "sold", "level": "month", "by": "P1M"}}
+    assert dated.query(["before"], levels, all_members=levels, define=define).rows == [(2024, 1, None)]
+
+
 OVER: Mapping[str, Mapping[str, object]] = {
     "rank": {"hierarchy": "Item"},
     "rank ascending": {"ascending": True},
@@ -140,7 +147,7 @@ FILTERS = ({}, {}, {"item": ["tea", "cup"]}, {"month": [1, 2]}, {"date": {"from"
 def over(name: str, of: str) -> dict[str, object]:
     """Return a measure of one form over another measure."""
     key = name.partition(" ")[0]
-    if name == "cumulative" and of.startswith(("rank", "share")):  # their sum is refused
+    if name == "cumulative" and of.startswith(("rank", "share", "per of")):  # their sum is refused
         return {**OVER[name], key: of, "aggregate": "max"}
     return {**OVER[name], **({"of": of} if key == "per" else {key: of})}
 
