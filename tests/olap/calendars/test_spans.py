@@ -154,6 +154,19 @@ def test_a_month_without_rows_has_its_balance_under_a_filter_by_an_expression() 
     assert found.rows == [(2024, 2, 7, 7, None), (2024, 3, 7, 7, 7), (2024, 4, 7, 1, None)]
 
 
+def test_a_shift_reads_no_cell_that_was_added_for_a_comparison() -> None:
+    sales = [{"day": date(2024, 1, day), "item": item, "v": 5} for day, item in ((2, "cup"), (1, "tea"))]
+    define = {
+        "filled": {"formula": "coalesce(v, 0)"},
+        "before": {"date_shift": "filled", "level": "date", "by": "P1D"},
+        "lowest": {"min_member": "before", "level": "date"},
+    }
+    dimensions = {"Time": {"date": "day", "levels": ["year", "month", "date"]}, "Item": ["item"]}
+    with CubeTester.of({"sales": sales}, dimensions=dimensions, measures={"v": {"sum": "v"}}, derive=False) as cube:
+        found = cube.query(["before", "lowest"], ["item", "date"], define=define)
+    assert [row[2:] for row in found.rows] == [(None, None), (None, None), (5, date(2024, 1, 2))]
+
+
 YEAR_TO_DATE: dict[str, Any] = {
     "measures": ["so_far"],
     "levels": ["year", "month"],

@@ -128,8 +128,8 @@ class JoinWriter:
         return value
 
     def _read_other_period(self, view: CuboidView, name: str, alias: str) -> str:
-        """Write the value of a joined cell. A count is not 0 just because the result has added that cell."""
-        is_added = view.cuboid.has_carried_cells and not is_carried(name, self.plan.known, self.plan.filters)
+        """Write the value of a joined cell. A count is not 0 just because that cell was added without rows."""
+        is_added = view.cuboid.has_members_without_rows and not is_carried(name, self.plan.known, self.plan.filters)
         return only_if(f"{alias}.{quote(EMPTY)} IS NULL" if is_added else "", f"{alias}.{quote(name)}")
 
     def _join_finer(self, view: CuboidView, calculation: Per | ExtremeMember, table: str, joins: SharedJoins) -> str:
