@@ -97,7 +97,6 @@ def test_a_day_with_only_returns_is_no_sibling_of_a_running_mean_of_sales(dated:
     assert answer.rows[0][2:4] == (date(2024, 1, 2), 1)
 
 
-@pytest.mark.slow
 def test_a_shift_adds_no_month_to_all_members(dated: QueryNode) -> None:
     levels = ["year", "month"]
     define = {"before": {"date_shift": "sold", "level": "month", "by": "P1M"}}

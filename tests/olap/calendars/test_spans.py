@@ -154,6 +154,7 @@ def test_a_month_without_rows_has_its_balance_under_a_filter_by_an_expression() 
     assert found.rows == [(2024, 2, 7, 7, None), (2024, 3, 7, 7, 7), (2024, 4, 7, 1, None)]
 
 
+@pytest.mark.promise
 def test_a_shift_reads_no_cell_that_was_added_for_a_comparison() -> None:
     sales = [{"day": date(2024, 1, day), "item": item, "v": 5} for day, item in ((2, "cup"), (1, "tea"))]
     define = {
