@@ -73,8 +73,9 @@ def test_a_lone_node_with_a_full_disk_refuses_says_why_and_goes_on_with_room(tmp
         assert "Traceback" not in node.log()
 
 
-@pytest.mark.parametrize("full", ["node1", "node3"], ids=["leader", "follower"])
-@pytest.mark.durability
+@pytest.mark.parametrize(
+    "full", [pytest.param("node1", marks=pytest.mark.durability), "node3"], ids=["leader", "follower"]
+)
 def test_one_of_three_with_a_full_disk_does_not_stop_the_others_and_comes_back(full: str, tmp_path: Path) -> None:
     """Two decide, the third says what it lacks; with room again it knows everything and votes."""
     with cluster(tmp_path) as nodes:

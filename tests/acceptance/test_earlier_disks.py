@@ -122,7 +122,6 @@ def test_readers_of_the_only_node_miss_nothing_after_an_earlier_disk(tmp_path: P
         assert a.put("/tables/prices/entries/k", {"value": "new"}).json()["version"] > version
 
 
-@pytest.mark.durability
 def test_a_founder_with_an_earlier_disk_loses_nothing_to_a_node_that_returns_late(tmp_path: Path) -> None:
     """The disk has the consensus store, too. The founder waits for the other node, and then goes on alone."""
     value = "/databases/Shop/compare-exchange/name"

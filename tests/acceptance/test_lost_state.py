@@ -152,7 +152,7 @@ def operate(node: ClusterNode, command: str) -> None:
     ("third", "command"),
     [
         pytest.param("returns later", "recover", marks=pytest.mark.durability),
-        pytest.param("keeps running", "replace", marks=pytest.mark.durability),
+        ("keeps running", "replace"),
         ("returns later", "replace"),
         ("keeps running", "recover"),
         ("starts with them", "recover"),

@@ -146,7 +146,6 @@ def test_histories_are_linearizable_while_nodes_die_and_stand_still(nodes: Clust
         assert explained(history), key
 
 
-@pytest.mark.durability
 def test_every_entry_is_readable_soon_after_the_death_of_a_node(nodes: Cluster) -> None:
     """And no existing key is reported as missing."""
     a, victim, c = nodes.alive

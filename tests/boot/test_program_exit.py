@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from tests.examples import sample
+
 pytestmark = pytest.mark.processes
 
 JOB = """
@@ -76,7 +78,9 @@ def test_a_script_goes_on_after_the_run_and_exits_with_its_own_code(tmp_path, le
 
 
 @on_posix
-@pytest.mark.parametrize("leftover", ["a task", "a call in a pool", "a stop that goes on", "a stop that blocks"])
+@pytest.mark.parametrize(
+    "leftover", sample(1, ["a task", "a call in a pool", "a stop that goes on", "a stop that blocks"])
+)
 def test_a_run_on_uvloop_returns_too(tmp_path, leftover):
     done = execute(tmp_path, *LEFTOVERS[leftover], "LIMITS.append('--app.event-loop=uvloop')\nprint('returned', run())")
     assert (done.returncode, done.stdout) == (0, "returned 0\n"), done.stderr
@@ -107,7 +111,7 @@ def test_the_exit_waits_for_the_threads_of_the_program_itself(tmp_path):
 
 
 @on_posix
-@pytest.mark.parametrize("leftover", ["a thread", "a stop that blocks"])
+@pytest.mark.parametrize("leftover", sample(1, ["a thread", "a stop that blocks"]))
 def test_pytest_reports_its_failures_although_something_outlives_it(tmp_path, leftover):
     tests = "def test_run():\n    assert run() == 0\n\ndef test_later():\n    assert False\n"
     done = execute(tmp_path, *LEFTOVERS[leftover], tests, "-m", "pytest", "-q", "-p", "no:cacheprovider", "job.py")

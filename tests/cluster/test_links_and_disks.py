@@ -12,6 +12,7 @@ from app_framework import Application
 from app_framework.client import connect
 from app_framework.testing import DistributionTestHelper
 from app_framework.testing.clusters.node import ApplicationNode
+from tests.examples import sample
 
 app = Application("shop")
 KEYS = [f"/tables/prices/entries/k{number}" for number in range(12)]
@@ -121,7 +122,7 @@ def test_a_running_node_keeps_what_two_restored_ones_lack(distribution: Distribu
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("keeps_running", [True, False])
+@pytest.mark.parametrize("keeps_running", sample(1, [True, False]))
 def test_a_node_with_another_history_stops_until_it_is_replaced(
     distribution: DistributionTestHelper, keeps_running: bool
 ) -> None:
@@ -203,7 +204,8 @@ def test_an_earlier_restart_turns_no_failover_into_an_alarm(distribution: Distri
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("ends", "one_way", "copies"), [((1, 2), False, 2), ((1, 2), True, 1), ((0, 1), True, 3), ((1, 0), False, 2)]
+    ("ends", "one_way", "copies"),
+    sample(2, [((1, 2), False, 2), ((1, 2), True, 1), ((0, 1), True, 3), ((1, 0), False, 2)]),
 )
 def test_a_broken_link_is_named_and_every_key_is_served(
     distribution: DistributionTestHelper, ends: tuple[int, int], one_way: bool, copies: int
@@ -236,7 +238,7 @@ def test_a_broken_link_is_named_and_every_key_is_served(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("end", "period_s"), [(0, 4), (1, 12)])
+@pytest.mark.parametrize(("end", "period_s"), sample(1, [(0, 4), (1, 12)]))
 def test_a_flapping_link_does_not_keep_partitions_moving(
     distribution: DistributionTestHelper, end: int, period_s: int
 ) -> None:

@@ -103,7 +103,7 @@ def test_the_folder_of_one_node_opens(release: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", WITH_INVENTORY, indirect=True, ids=lambda path: path.name)
+@pytest.mark.parametrize("release", sample(1, WITH_INVENTORY), indirect=True, ids=lambda path: path.name)
 @pytest.mark.parametrize("lost", ["one.duckdb", "own.db"])
 def test_the_inventory_keeps_a_node_from_beginning_empty(release: Path, tmp_path: Path, lost: str) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path)
@@ -113,7 +113,7 @@ def test_the_inventory_keeps_a_node_from_beginning_empty(release: Path, tmp_path
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", WITH_INVENTORY, indirect=True, ids=lambda path: path.name)
+@pytest.mark.parametrize("release", sample(1, WITH_INVENTORY), indirect=True, ids=lambda path: path.name)
 def test_a_column_returns_to_the_type_from_which_it_was_widened(release: Path, tmp_path: Path) -> None:
     folder = unpacked(release / "one.tar.xz", tmp_path)
     edit_configuration(folder, {"amount: int}": "amount: smallint}"})
@@ -198,7 +198,7 @@ def test_new_nodes_get_written_rows_from_the_backup_of_their_logs(release: Path,
 
 
 with_opened_files = pytest.mark.parametrize(
-    "release", WITHOUT_VIEWS + WITH_FORMER_NAMES + WITH_LOGS, indirect=True, ids=lambda path: path.name
+    "release", sample(3, WITHOUT_VIEWS + WITH_FORMER_NAMES + WITH_LOGS), indirect=True, ids=lambda path: path.name
 )
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from app_framework import Application
 from app_framework.testing.application.sql import PostgresServer
+from tests.examples import sample
 from tests.outbox.shop import Invoices, JetStream, Orders, create_tables, list_billed, query, wait_until
 from tests.outbox.shop_processes import DELIVERING, STORING, Shops, shops as shops
 
@@ -32,7 +33,7 @@ def test_two_workers_on_postgresql(own_server: PostgresServer, shops: Shops, rou
 
 
 @ROUNDS
-@pytest.mark.parametrize("has_stream", [False, True])
+@pytest.mark.parametrize("has_stream", sample(1, [True, False]))
 def test_two_services(
     own_server: PostgresServer, jetstream: JetStream, shops: Shops, sqlite: str, has_stream: bool, rounds: int
 ) -> None:

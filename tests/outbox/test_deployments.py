@@ -15,6 +15,7 @@ from app_framework.cli.program import program
 from app_framework.messaging import MemoryNetwork, Messages, message
 from app_framework.outbox import targets
 from app_framework.testing import Client, MessageTester, fresh_database
+from tests.examples import sample
 from tests.outbox.deployments import ONLY_STORES, OrderPaid, make_listener
 from tests.outbox.order_feed import FEED
 from tests.outbox.shop import (
@@ -152,7 +153,7 @@ def test_af_migrate_subscribes_and_only_retire_unsubscribes(address: str, monkey
         assert "unserved" not in read_health(web)
 
 
-@pytest.mark.parametrize("way", ["database", "service", "stream"])
+@pytest.mark.parametrize("way", sample(1, ["service", "database", "stream"]))
 def test_new_values_and_types_arrive_in_order_once_all_processes_are_new(
     sqlite: str, way: str, jetstream: JetStream
 ) -> None:

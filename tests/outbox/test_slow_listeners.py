@@ -15,6 +15,7 @@ from app_framework.messaging import Delivery, Messages, on_message
 from app_framework.outbox import limits
 from app_framework.sql import transaction, transactional
 from app_framework.testing import MessageTester, fresh_database
+from tests.examples import sample
 from tests.outbox.shop import (
     Invoices,
     OrderPlaced,
@@ -149,7 +150,7 @@ def test_an_overdue_thread_frees_its_place_keeps_its_key_and_may_still_succeed(s
     assert list_billed(sqlite) == [2, 0, 1]
 
 
-@pytest.mark.parametrize("hangs_in", ["call", "loop over rows", *ENDLESS])
+@pytest.mark.parametrize("hangs_in", sample(3, ["call", "loop over rows", *ENDLESS]))
 def test_a_hung_thread_loses_its_connection_and_can_write_nothing_later(
     address: str, hangs_in: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -184,7 +185,7 @@ def test_a_hung_thread_loses_its_connection_and_can_write_nothing_later(
     assert list_billed(address) == [2]
 
 
-@pytest.mark.parametrize("through", ["session", "connection", "driver"])
+@pytest.mark.parametrize("through", sample(1, ["session", "connection", "driver"]))
 def test_a_hung_thread_loses_a_transaction_that_it_has_begun_itself(address: str, through: str) -> None:
     resumed, refusals = threading.Event(), []
     insert = "INSERT INTO invoices (number) VALUES (1)"

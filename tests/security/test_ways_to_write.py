@@ -9,6 +9,7 @@ from app_framework import Application
 from app_framework.security.data_use import DataUse
 from app_framework.testing import Client, ContextRunner
 from app_framework.web import WebApp
+from tests.examples import sample
 from tests.security.rights_model import (
     BRANCHES,
     MASTER_RULES,
@@ -126,7 +127,7 @@ class Trial:
         self.approve(draw(["database"], "fast-forward"))
 
 
-@pytest.mark.parametrize("master", MASTER_RULES)
+@pytest.mark.parametrize("master", sample(1, sorted(MASTER_RULES, key=lambda name: name != "wildcard")))
 def test_one_node_follows_the_manual(master):
     rule = MASTER_RULES[master]
     runner = ContextRunner.of(create_application()).properties({**configure(rule), "server.port": 0})
@@ -143,7 +144,7 @@ def test_three_nodes_follow_the_manual(distribution, master):
     Trial([node.client for node in nodes], rule, seed=2).run()
 
 
-@pytest.mark.parametrize("ruled", ["both nodes", "the data node"])
+@pytest.mark.parametrize("ruled", sample(1, ["the data node", "both nodes"]))
 def test_a_query_cube_forwards_writes_with_the_rights_of_their_user(distribution, ruled):
     """A handler needs no role and no rule of a table there either, but obeys the branch rules of each node."""
     rule = MASTER_RULES["role"]

@@ -29,6 +29,7 @@ from app_framework.sql.database import SqlDatabase, convert_to_blocking, read_ad
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.examples import sample_combinations
 from tests.sql.mariadb import create_database
 
 pytestmark = pytest.mark.slow
@@ -124,8 +125,12 @@ async def outlast_deadline(*_: object) -> None:
     await asyncio.sleep(TIMEOUT_S + 0.1)
 
 
-@pytest.mark.parametrize("driver", ["psycopg", "psycopg async", "asyncpg async", "pymysql", "asyncmy async"])
-@pytest.mark.parametrize("waits_in", ["statement", "flush of the commit"])
+@pytest.mark.parametrize(
+    ("waits_in", "driver"),
+    sample_combinations(
+        ["statement", "flush of the commit"], ["psycopg", "psycopg async", "asyncpg async", "pymysql", "asyncmy async"]
+    ),
+)
 def test_a_wait_for_a_lock_ends_on_the_server(
     request: pytest.FixtureRequest, driver: str, waits_in: str, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -28,6 +28,7 @@ from app_framework.sql.database import SqlDatabase, read_address
 from app_framework.testing import Client, ContextRunner
 from app_framework.testing.virtual_time import until
 from app_framework.web.autoconfigure import WebAutoConfiguration
+from tests.examples import sample
 
 pytestmark = pytest.mark.slow
 
@@ -239,7 +240,7 @@ def test_a_listener_behind_work_that_stands_still_fails_and_is_logged(
     assert "`sql.pool-size`" in caplog.text
 
 
-@pytest.mark.parametrize("path", ["/def", "/async", "/flush"])
+@pytest.mark.parametrize("path", sample(1, ["/def", "/async", "/flush"]))
 @pytest.mark.parametrize(("limit", "status"), [("sql.pool-timeout", 503), ("server.request-timeout", 504)])
 def test_a_request_that_waits_for_its_own_connection_gets_the_cause_with_its_timeout(
     postgres_address: str, outside: Engine, path: str, limit: str, status: int

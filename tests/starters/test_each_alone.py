@@ -59,10 +59,14 @@ def expand(*starters: str) -> set[str]:
     return {*starters, *(each for name in starters for each in expand(*INCLUDED.get(name, "").split()))}
 
 
-def installations(having: str = "", among: list[str] = INSTALLATIONS) -> pytest.MarkDecorator:
-    """Run a test in the installations that have these starters. `a|b` asks for one of two."""
+def installations(having: str = "", among: list[str] = INSTALLATIONS, in_ci: str = "") -> pytest.MarkDecorator:
+    """Run a test in the installations that have these starters. `a|b` asks for one of two.
+
+    CI tries those that `in_ci` names, or else all but Spark. `make acceptance` tries the others.
+    """
     chosen = [name for name in among if not find_missing(having, expand(*name.split("+")))]
-    marks = {name: [pytest.mark.installed, *[pytest.mark.acceptance] * (name == "spark")] for name in chosen}
+    quick = in_ci.split() or [name for name in chosen if name != "spark"]
+    marks = {name: [pytest.mark.installed, *[pytest.mark.acceptance] * (name not in quick)] for name in chosen}
     return pytest.mark.parametrize("project", [pytest.param(name, marks=marks[name]) for name in chosen], indirect=True)
 
 
@@ -135,7 +139,7 @@ def test_the_example_of_the_readme_works_without_a_warning(project: Project) -> 
         assert language != "text" or text in node.log.read_text()
 
 
-@installations()
+@installations(in_ci="core server")
 def test_a_missing_component_is_named(project: Project) -> None:
     (project.folder / "main.py").write_text(MISTAKE)
     report = " ".join(project.run("af", "run", "main:app", *project.settings, code=1).split())
@@ -143,7 +147,7 @@ def test_a_missing_component_is_named(project: Project) -> None:
     assert "Traceback" not in report
 
 
-@installations("web")
+@installations("web", in_ci="web documents studio")
 def test_every_get_route_responds_after_a_login(project: Project) -> None:
     user = [f"--security.users.ana.password={PASSWORD}", "--security.users.ana.roles=admin"]
     exposed = "--management.endpoints.web.exposure.include=*"
@@ -187,7 +191,7 @@ def list_get_paths(client: httpx.Client) -> Iterator[str]:
             yield re.sub(r"{(\w+)[^}]*}", lambda found: NAMES_IN_PATHS.get(found[1], "1"), pattern)
 
 
-@installations("web", among=STARTERS)
+@installations("web", among=STARTERS, in_ci="web")
 def test_the_company_login_works_with_its_extra(project: Project, installer: Installer) -> None:
     installation = installer.install(*project.names, extras=["oidc"])
     with fake_provider() as provider:
@@ -197,7 +201,7 @@ def test_the_company_login_works_with_its_extra(project: Project, installer: Ins
             assert log_in(browser).json()["name"] == "carl"
 
 
-@installations("web database|documents")
+@installations("web database|documents", in_ci="documents web+database")
 def test_a_backup_is_written_checked_and_restored(project: Project) -> None:
     arguments = [*project.write_example(), "--app.name=shop"]
     with project.installation.start(project.folder, *arguments) as node:
@@ -238,7 +242,7 @@ def test_every_section_of_the_settings_has_a_sample() -> None:
     assert sections - SAMPLES.keys() == {"debug", "info", "logging", "scheduling"}, "these need only the core"
 
 
-@installations()
+@installations(in_ci="core web olap sql")
 def test_every_section_has_its_effect_or_names_the_missing_starter(project: Project, installer: Installer) -> None:
     with fake_provider() as provider:
         engine = project.engine or provider.issuer.replace("http", "clickhouse", 1)  # refused before it connects

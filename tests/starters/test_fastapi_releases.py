@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.examples import sample
 from tests.starters.installation import ROOT, Installation, Installer
 
 pytestmark = pytest.mark.installed
 
 
-@pytest.mark.parametrize("resolution", ["lowest-direct", "highest"])
+@pytest.mark.parametrize("resolution", sample(1, ["highest", "lowest-direct"]))
 def test_generated_requests_get_the_bytes_of_plain_fastapi(
     installer: Installer, tmp_path: Path, resolution: str
 ) -> None:

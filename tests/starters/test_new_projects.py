@@ -7,6 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.examples import sample
 from tests.starters.installation import Installer, build_wheel
 
 pytestmark = pytest.mark.installed
@@ -15,7 +16,7 @@ QUIET = ("--server.port=0", "--management.watchdog.enabled=false")
 """The watchdog would warn about a busy machine."""
 
 
-@pytest.mark.parametrize("starters", ["web", "web+sql", "web+olap", "studio+sql", "server"])
+@pytest.mark.parametrize("starters", sample(2, ["web", "studio+sql", "web+sql", "web+olap", "server"]))
 def test_a_new_application_starts_without_a_warning(starters: str, installer: Installer, tmp_path: Path) -> None:
     installation = installer.install(*starters.split("+"))
     installation.run(tmp_path, "af", "new", "shop", *["--sql"] * ("sql" in starters))

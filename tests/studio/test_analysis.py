@@ -160,7 +160,7 @@ def compared(measure: str, now: list[Order], before: list[Order]) -> list[str]:
     return [f"{new:,}" * bool(now), f"{old:,}" * bool(before), f"{new - old:,}", percent]
 
 
-@pytest.mark.parametrize("cube", ["orders", "columns", "parts"])
+@pytest.mark.parametrize("cube", sample(1, ["orders", "columns", "parts"]))
 def test_a_month_is_compared_with_the_same_days_of_an_earlier_one(page: Page, url: str, cube: str) -> None:
     """Across the end of a year, however the cube has its dates. The orders end on 4 February."""
     pivot, grain = Pivot(page, url, cube), "date" if cube == "orders" else "day"

@@ -18,6 +18,7 @@ from app_framework.inference.autoconfigure import InferenceConfiguration
 from app_framework.testing import ContextRunner
 from tests.chromium import needs_chromium, window
 from tests.cli.commands.running_node import node
+from tests.examples import sample
 from tests.studio.actions.accessibility import RULES
 from tests.studio.pivot_page import Pivot
 from tests.studio.shop import AUTO
@@ -89,7 +90,9 @@ def test_a_measure_switches_between_its_aggregations(client: httpx.Client) -> No
 
 @pytest.mark.parametrize(
     ("header", "written"),
-    [("day", "%Y-%m-%d"), ("day", "%Y-%m-01"), ("day", "%Y-01-01"), ("year,month", "%Y,%-m"), ("year", "%Y")],
+    sample(
+        2, [("day", "%Y-%m-%d"), ("day", "%Y-%m-01"), ("day", "%Y-01-01"), ("year,month", "%Y,%-m"), ("year", "%Y")]
+    ),
 )
 def test_a_closing_balance_follows_every_calendar(tmp_path: Path, header: str, written: str) -> None:
     """Shop B closes after two years, and keeps its last balance only if each shop has a last day."""

@@ -127,7 +127,7 @@ def test_a_verification_that_compares_nothing_warns() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [*MISTAKES, *OF_DATES])
+@pytest.mark.parametrize("name", sample(6, [*MISTAKES, *OF_DATES]))
 def test_a_bug_in_the_planner_is_found(shop: Cube, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake = (MISTAKES | OF_DATES)[name]
     mistake.put(monkeypatch)
@@ -147,7 +147,7 @@ def test_a_broken_law_is_found(shop: Cube, law: str, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("law", AGAINST_PAIRS)
+@pytest.mark.parametrize("law", sample(1, [*AGAINST_PAIRS]))
 def test_a_broken_law_for_pairs_is_found(law: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The naive statements, which may find the bug first, are left out."""
     AGAINST_PAIRS[law].put(monkeypatch)

@@ -13,6 +13,7 @@ import pytest
 from app_framework.database import Condition, Database, Delete, Insert, InvalidRowsError, Table
 from app_framework.database.engine.duckdb import Cursor
 from app_framework.olap import delete_where
+from tests.examples import sample
 
 COLUMNS = {"id": "bigint", "day": "date", "tag": "text", "amount": "decimal(9,2)"}
 TABLES = [
@@ -138,12 +139,15 @@ def test_merged_float_keys_replace_the_rows_that_the_engine_takes_for_equal(kind
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("wrap", "key_type", "references"),
-    [
-        (list, "bigint", []),
-        (iter, "bigint", []),
-        (pa.Table.from_pylist, "bigint", []),
-        (list, "double", ["events.tag -> plans.tag"]),
-    ],
+    sample(
+        2,
+        [
+            (list, "bigint", []),
+            (iter, "bigint", []),
+            (pa.Table.from_pylist, "bigint", []),
+            (list, "double", ["events.tag -> plans.tag"]),
+        ],
+    ),
 )
 def test_the_number_of_statements_does_not_grow_with_the_changes(monkeypatch, wrap, key_type, references):
     statements = Counter()

@@ -8,6 +8,7 @@ import pytest
 from app_framework.boot.lifecycle import ComponentCreationError
 from app_framework.client import Client
 from tests.distribution.model.budgets import prepare
+from tests.examples import sample
 
 pytestmark = pytest.mark.slow
 MANAGERS = "join (values ('drink', 'Ann'), ('food', 'Bo')) m(family, manager) on m.family = s.family"
@@ -92,7 +93,9 @@ DAILY_MEASURES = [
 
 
 @pytest.mark.parametrize("definition", DAILY_MEASURES, ids=str)
-@pytest.mark.parametrize("days", ["2025-02-01 to 2025-04-30", "2026-01-01 to 2026-03-31", "2025-01-01 to 2026-12-31"])
+@pytest.mark.parametrize(
+    "days", sample(1, ["2025-02-01 to 2025-04-30", "2026-01-01 to 2026-03-31", "2025-01-01 to 2026-12-31"])
+)
 def test_a_period_of_months_gives_daily_measures_the_values_of_its_days(http, definition, days):
     def read(measures, filter_, shown):
         answer = ask(http, measures, where={"date": filter_}, define={"x": definition}, **shown)

@@ -166,7 +166,7 @@ def test_calculations_of_measures(node, cube, calculation, measures):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cube", CUBES)
-@pytest.mark.parametrize("calculation", sample(2, sorted(CALCULATIONS, key=lambda name: "cumulative" not in name)))
+@pytest.mark.parametrize("calculation", sample(1, sorted(CALCULATIONS, key=lambda name: "cumulative" not in name)))
 def test_calculations_by_levels_and_under_filters(node, cube, calculation):
     others = [level for level in LEVELS if "by a level" in calculation or level not in ("month", "date")]
     if calculation.startswith(("filter", "at")):

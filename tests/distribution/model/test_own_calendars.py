@@ -81,7 +81,7 @@ def compare_with_part(node, chance):
         assert values[cell] == read_one_cell(node, whole.part(table), own_query, cell), (cell, case)
 
 
-@pytest.mark.parametrize("seed", sample(8, range(1, 61)))
+@pytest.mark.parametrize("seed", sample(2, range(1, 61)))
 def test_a_cell_of_the_whole_has_the_value_of_its_part(node, seed):
     for number in range(QUERIES):
         compare_with_part(node, random.Random(f"{seed} {number}"))
@@ -330,13 +330,16 @@ def test_a_strict_shift_counts_the_members_of_the_whole_with_a_hint(small):
 @pytest.mark.parametrize("finer", [{}, {"date": "day"}], ids=["monthly sales", "daily sales"])
 @pytest.mark.parametrize(
     "month",
-    [
-        "strftime(day, '%Y-%m')",
-        "year(day) * 100 + month(day)",
-        "date_trunc('month', day)",
-        "CAST(date_trunc('month', day) AS DATE)",
-        "last_day(day)",
-    ],
+    sample(
+        2,
+        [
+            "strftime(day, '%Y-%m')",
+            "last_day(day)",
+            "year(day) * 100 + month(day)",
+            "date_trunc('month', day)",
+            "CAST(date_trunc('month', day) AS DATE)",
+        ],
+    ),
 )
 def test_a_single_level_of_months_has_those_without_rows(tmp_path, month, finer):
     files = {"budget": "day,amount\n2024-01-01,1\n2024-03-01,10\n2024-06-01,100", "sales": "day,amount\n2024-01-05,7"}

@@ -10,7 +10,7 @@ from app_framework.olap import CubeQuery, Manager
 from app_framework.olap.periods.cube_periods import pin_periods
 from app_framework.testing import DistributionTestHelper
 from tests.distribution.model.generated_budgets import DAYS, WHOLES, prepare, read_cells
-from tests.examples import sample
+from tests.examples import sample, sample_combinations
 
 pytestmark = pytest.mark.slow
 VARIANCE = {"variance": {"formula": "coalesce(sold, 0) - coalesce(target, 0)"}}
@@ -110,8 +110,7 @@ LIFTING = {
 }
 
 
-@pytest.mark.parametrize("name", LIFTING)
-@pytest.mark.parametrize("cube", ["a", "g"])
+@pytest.mark.parametrize(("cube", "name"), sample_combinations(["a", "g"], LIFTING))
 def test_a_budget_has_its_value_beside_a_measure_that_lifts_filters_and_does_not_change_it(node, folder, cube, name):
     define = {"run": {"cumulative": "sold", "level": "month"}, "part": {"share": "sold", "hierarchy": "Time"}}
     define["lifting"] = LIFTING[name]

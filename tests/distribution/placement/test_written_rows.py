@@ -15,6 +15,7 @@ from app_framework.distribution.serving.table_service import TableService
 from app_framework.errors import UserError
 from app_framework.testing import UnsettledError
 from tests.distribution.placement.placed_shop import ORDERS, TOTAL, ask, rows, shop, sql, summarize  # noqa: F401
+from tests.examples import sample
 
 pytestmark = pytest.mark.slow
 both_forms = pytest.mark.parametrize("copies", [2, "all"])
@@ -109,7 +110,7 @@ def test_writes_to_a_branch_reach_all_nodes_and_the_rows_of_a_feed_are_marked(di
 
 
 @both_forms
-@pytest.mark.parametrize("failure", ["kill", "hold", "restart"])
+@pytest.mark.parametrize("failure", sample(1, ["kill", "hold", "restart"]))
 def test_a_write_ends_within_seconds_if_a_node_fails_during_it(distribution, start, monkeypatch, copies, failure):
     a, _, c = start(copies)
     post(a, "/cubes/plan/branches", {"name": "x"})

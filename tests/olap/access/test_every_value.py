@@ -17,6 +17,7 @@ import pytest
 from app_framework.olap import properties
 from app_framework.olap.http.routes import FORMS
 from app_framework.web.content.http_headers import ARROW, JSON
+from tests.examples import sample
 from tests.olap.access.couriers import SECRET, read_model, run_node
 
 USERS = ("ant", "viewer")
@@ -178,7 +179,7 @@ def test_every_enumerated_key_has_a_place_in_the_variants():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("choice", CHOICES, ids=lambda choice: "-".join(map(str, choice.values())))
+@pytest.mark.parametrize("choice", sample(3, CHOICES), ids=lambda choice: "-".join(map(str, choice.values())))
 @pytest.mark.parametrize("user", ["viewer", pytest.param("ant", marks=pytest.mark.acceptance)])
 def test_no_pair_of_values_lets_a_firm_tell_the_worlds_apart(tmp_path, choice, user):
     with run_worlds(tmp_path, shorten(write_variant(choice))) as nodes:

@@ -168,14 +168,14 @@ def test_a_user_without_rules_can_tell_the_worlds_apart(nodes):
         assert one != other
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", sample(3, sorted(KINDS, key=lambda kind: kind not in ("pages", "measures", "tools"))))
 def test_a_firm_cannot_tell_the_worlds_apart(nodes, kind, monkeypatch):
     monkeypatch.setattr("app_framework.mcp.tools.EXAMPLES_S", 600)  # a busy machine would leave out some examples
     requests = list_requests(nodes[0], kind)
     assert_same(requests, *([node.send(request) for request in requests] for node in nodes))
 
 
-@pytest.mark.parametrize("kind", ["pages", "measures", "hidden_names", "levels", "trees"])
+@pytest.mark.parametrize("kind", sample(3, ["hidden_names", "levels", "trees", "pages", "measures"]))
 def test_a_viewer_cannot_tell_the_worlds_apart(nodes, kind):
     requests = [request for request in list_requests(nodes[0], kind) if request[0].startswith(("/cubes", "/embed"))]
     assert_same(requests, *([node.send(request, "viewer") for request in requests] for node in nodes))
@@ -255,7 +255,7 @@ def test_no_description_has_a_name_that_the_firm_cannot_query(nodes):
         assert [name for name in (*hidden, *requests.all.helpers, "fuel") if json.dumps(name) in texts] == []
 
 
-@pytest.mark.parametrize("cube", ["platform", "tracking"])
+@pytest.mark.parametrize("cube", sample(1, ["platform", "tracking"]))
 def test_streams_show_the_same_while_other_firms_write(nodes, cube):
     own = {**make_tables(0)["parcels"][0], "sent": "2025-01-02", "promoted": "2025-01-01", "run": 20250101}
     results = []

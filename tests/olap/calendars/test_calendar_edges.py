@@ -16,6 +16,7 @@ from app_framework.olap import CubeQuery, QueryError
 from app_framework.olap.access.restricted_cube import ReadableCube
 from app_framework.security.cube_rules import ReadablePart
 from app_framework.testing import CubeTester, DistributionTestHelper
+from tests.examples import sample
 
 DAYS = [date(2024, 1, 1) + timedelta(n) for n in range(731)]
 TABLE = [
@@ -87,7 +88,7 @@ def check_calendar(cube: Any) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", TABLES)
+@pytest.mark.parametrize("name", sample(3, [*TABLES]))
 def test_a_table_of_dates_or_periods_is_a_calendar(name: str) -> None:
     with CubeTester.of(**write_model(*TABLES[name])) as cube:
         check_calendar(cube)

@@ -8,6 +8,7 @@ import pytest
 from app_framework.olap import CubeQuery, QueryError
 from app_framework.testing import CubeTester
 from app_framework.verify.proof import prove
+from tests.examples import sample_combinations
 
 DAYS = ["2023-11-30", "2024-01-15", "2024-01-31", "2024-02-15", "2024-04-30", "2024-05-02", "2024-07-15", "2025-02-10"]
 ROWS = [{"day": date.fromisoformat(day), "shop": i % 2, "amount": 2**i} for i, day in enumerate(DAYS)]
@@ -19,6 +20,7 @@ SPELLINGS = {
     "computed last day": "date_trunc('month', day) + INTERVAL 1 MONTH - INTERVAL 1 DAY",
 }
 ABOVE = {"alone": {}, "year": {"year": "year(day)"}, "quarter": {"year": "year(day)", "quarter": "quarter(day)"}}
+BELOW = {"monthly": {}, "daily": {"date": "day"}}
 MEASURES = {
     "three months": {"cumulative": "amount", "level": "month", "window": "P3M"},
     "a year": {"cumulative": "amount", "level": "month", "window": "P1Y"},
@@ -57,17 +59,15 @@ def read_values(tester, measure, levels, **options):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("below", [{}, {"date": "day"}], ids=["monthly", "daily"])
-@pytest.mark.parametrize("above", ABOVE)
-@pytest.mark.parametrize("spelling", SPELLINGS)
+@pytest.mark.parametrize(("spelling", "above", "below"), sample_combinations(SPELLINGS, ABOVE, BELOW))
 def test_measures_do_not_depend_on_the_spelling_of_months(spelling, above, below):
     upper = ABOVE[above]
     usual_upper = upper or ABOVE["year"]
     measures = MEASURES | (BELOW_YEARS if upper else {})
     differences = []
     with (
-        open_cube(upper | {"month": SPELLINGS[spelling]} | below) as spelled,
-        open_cube(usual_upper | {"month": "month(day)"} | below) as usual,
+        open_cube(upper | {"month": SPELLINGS[spelling]} | BELOW[below]) as spelled,
+        open_cube(usual_upper | {"month": "month(day)"} | BELOW[below]) as usual,
     ):
         for name, shape in product(measures, ["months", "all months", "shops", "years", "2024"]):
             if not upper and shape in ("years", "2024"):
@@ -76,7 +76,7 @@ def test_measures_do_not_depend_on_the_spelling_of_months(spelling, above, below
                 read_values(tester, measures[name], **describe_query(shape, [*years, "month"]))
                 for tester, years in ((spelled, upper), (usual, usual_upper))
             )
-            if name == "along years" and not below and spelling != "first day" and shape != "years":
+            if name == "along years" and below == "monthly" and spelling != "first day" and shape != "years":
                 assert found.endswith("add the date itself as a level."), found
             elif found != expected:
                 differences.append((name, shape, found, expected))

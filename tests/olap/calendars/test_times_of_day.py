@@ -7,6 +7,7 @@ import pytest
 from app_framework.olap import CubeQuery
 from app_framework.testing import CubeTester, verify
 from app_framework.verify import prove
+from tests.examples import sample
 
 TIMES = [
     *("2023-12-01T05:00", "2023-12-01T09:00", "2023-12-04T07:30", "2023-12-31T23:30"),
@@ -44,7 +45,9 @@ def sales(request):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("measure", ALONG_DAYS)
-@pytest.mark.parametrize(("first", "days"), [(date(2024, 1, 1), 3), (date(2024, 1, 4), 1), (date(2024, 2, 6), 1)])
+@pytest.mark.parametrize(
+    ("first", "days"), sample(1, [(date(2024, 1, 1), 3), (date(2024, 1, 4), 1), (date(2024, 2, 6), 1)])
+)
 def test_whole_days_are_the_same_when_their_times_select_them(sales, measure, first, days):
     end = first + timedelta(days)
     by_day = {"day": {"from": first, "below": end}}
@@ -128,13 +131,16 @@ def test_a_balance_along_times_is_carried_to_days_without_rows_by_one_along_days
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 5))])
 @pytest.mark.parametrize(
     "levels",
-    [
-        ["moment"],
-        LEVELS,
-        {"date": "moment", "levels": ["date", "hour"]},
-        [*LEVELS[:3], {"hour": "date_trunc('hour', moment)"}],
-    ],
-    ids=["times", "days", "hours", "truncated"],
+    sample(
+        1,
+        [
+            LEVELS,
+            ["moment"],
+            {"date": "moment", "levels": ["date", "hour"]},
+            [*LEVELS[:3], {"hour": "date_trunc('hour', moment)"}],
+        ],
+    ),
+    ids=["days", "times", "hours", "truncated"],
 )
 def test_results_are_equal_to_the_rows(levels, seed):
     with open_cube(levels, {}, UTC if seed % 2 else None) as tester:

@@ -268,7 +268,7 @@ def start_with_component(start, shop, settings, *arguments):
         yield replace(reader, run=run, **vars(run(None)))
 
 
-@kind()
+@kind(marks=None)
 def in_component(shop):
     with start_with_component(start_node, shop, shop.configure(regions=WITH_SECRET)) as subject:
         yield subject
@@ -302,7 +302,7 @@ def branch(shop):
         yield move_to_branch(subject.load(), as_level=False)
 
 
-@kind("SideBySide")
+@kind("SideBySide", marks=None)
 def branch_level(shop):
     with start_node(shop, shop.configure()) as subject:
         yield move_to_branch(subject.load(), as_level=True)
@@ -329,7 +329,7 @@ def place_orders(settings):
     return settings | {"distribution": {"placement": {"orders": {"nodes": [*"abc"], "copies": 2}}}}
 
 
-@kind("PlacedCube", family="query cube")
+@kind("PlacedCube", family="query cube", marks=None)
 def placed(shop):
     with start_cluster(shop, place_orders(shop.configure()), [*"abc"]) as subject:
         yield subject.load()
@@ -351,7 +351,7 @@ def whole_copy(shop):
         yield subject.load()
 
 
-@kind()
+@kind(marks=None)
 def copy_of_another_node(shop):
     with start_cluster(shop, copy_orders(shop.configure(), "bc"), [*"abc"]) as subject:
         yield subject.load()
@@ -440,7 +440,7 @@ def open_clickhouse():
         client.close()
 
 
-@kind("EngineReader", "ClickHouse", family="engine")
+@kind("EngineReader", "ClickHouse", family="engine", marks=None)
 def clickhouse(shop, *, has_rule=False):
     with start_over_engine(shop, open_clickhouse(), has_rule=has_rule) as subject:
         yield subject

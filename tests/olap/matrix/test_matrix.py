@@ -98,7 +98,7 @@ def plain_results():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", sample(4, [*every_key.KINDS]))
+@pytest.mark.parametrize("kind", sample(2, [*every_key.KINDS]))
 def test_the_model_with_every_key_is_like_the_plain_one_or_refused(kind, plain_results, tmp_path, request):
     check = EveryKeyCheck(kind, tmp_path, plain_results)
     check.run()

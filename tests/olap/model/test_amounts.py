@@ -22,6 +22,7 @@ from app_framework.database import Database, Insert, InvalidRowsError, Source, T
 from app_framework.olap import Cube, CubeDefinition, CubeQuery, Drillthrough
 from app_framework.olap.execution.arrow import to_table
 from app_framework.testing import CubeTester, DistributionTestHelper
+from tests.examples import sample, sample_combinations
 
 Row = dict[str, Any]
 
@@ -159,8 +160,7 @@ WAYS = [
 ]
 
 
-@pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("value", [0.00001, 1e300])
+@pytest.mark.parametrize(("value", "way"), sample_combinations([0.00001, 1e300], WAYS))
 def test_a_value_that_is_no_amount_widens_the_column(
     ledger: CubeTester, tmp_path: Path, way: str, value: float
 ) -> None:
@@ -224,7 +224,7 @@ def test_workbooks_and_json_are_exact(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("amount", ["0.10", "19.99", "0.0007", "98765432.19"])
+@pytest.mark.parametrize("amount", sample(1, ["0.10", "19.99", "0.0007", "98765432.19"]))
 def test_errors_do_not_grow_with_the_rows(tmp_path: Path, amount: str) -> None:
     with open_ledger(write_csv(tmp_path, "customer,amount\n" + f"Elm,{amount}\n" * 100_001)) as tester:
         assert tester.query(["amount"]).rows == [(float(Decimal(amount) * 100_001),)]

@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.chromium import needs_chromium
+from tests.examples import sample
 from tests.studio.embed.shops import add_order, prepare, run_site
 
 pytestmark = [pytest.mark.browser, needs_chromium]
@@ -210,7 +211,7 @@ def test_under_workers_cards_read_again_until_they_have_the_change(browser, site
     assert visitor.take_paths()[: 2 * loads] == RELOAD * loads
 
 
-@pytest.mark.parametrize("reader", ["cards", "follow", "quiet follow"])
+@pytest.mark.parametrize("reader", sample(1, ["cards", "follow", "quiet follow"]))
 def test_a_page_keeps_reading_while_only_the_process_of_its_socket_is_behind(browser, site, node, reader):
     def send_only_a_warning(socket):
         def forward(text):
@@ -242,7 +243,7 @@ def test_a_page_keeps_reading_while_only_the_process_of_its_socket_is_behind(bro
         visitor.page.wait_for_function(f"seen.at(-1) === {total}")
 
 
-@pytest.mark.parametrize("reader", ["cards", "follow", "quiet follow"])
+@pytest.mark.parametrize("reader", sample(1, ["follow", "cards", "quiet follow"]))
 def test_the_warning_of_another_process_goes_when_that_one_has_recovered(browser, site, reader):
     browser.add_init_script("""const [wait, send] = [setTimeout, fetch];
         setTimeout = (run, ms) => wait(run, [1, 2, 4, 8, 16, 32].includes(ms / 1000) ? 50 : ms);

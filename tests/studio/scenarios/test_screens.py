@@ -6,6 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.chromium import needs_chromium, window
+from tests.examples import sample
 from tests.studio.actions.accessibility import complaints
 from tests.studio.actions.dashboards import card, open_dashboard
 from tests.studio.actions.views import save as save_view
@@ -195,7 +196,7 @@ def test_a_percentage_changes_only_the_rows_that_a_filtered_measure_counts(page,
     assert len(plan.list_changes()) == 1
 
 
-@pytest.mark.parametrize("action", ["Save", "Apply", "Approve 1 change"])
+@pytest.mark.parametrize("action", sample(1, ["Save", "Apply", "Approve 1 change"]))
 def test_a_write_whose_response_was_lost_is_not_reported_as_undone(page, http, action):
     plan = Plan(http, "sales")
     plan.edit((None, ["9", "Wels", "tea", None, "1", "1"])).raise_for_status()

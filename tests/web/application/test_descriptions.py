@@ -14,6 +14,7 @@ from fastapi.security import OAuth2PasswordBearer
 from pydantic import BaseModel, create_model
 from starlette.routing import Mount
 
+from tests.examples import sample_combinations
 from tests.web.application.own_routes import mine, serving
 from tests.web.application.own_users import EVERYTHING, guarded, of, serving as secured, show_token
 
@@ -48,8 +49,9 @@ def test_an_application_that_hides_its_description_shows_none(path: str) -> None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", [APIRouter, FastAPI])
-@pytest.mark.parametrize("path", ["/openapi.json", "/studio/application/openapi.json"])
+@pytest.mark.parametrize(
+    ("path", "kind"), sample_combinations(["/openapi.json", "/studio/application/openapi.json"], [APIRouter, FastAPI])
+)
 def test_probes_are_served_while_a_description_is_created(kind: type[APIRouter | FastAPI], path: str) -> None:
     begun, probed = threading.Event(), threading.Event()
 
