@@ -25,7 +25,7 @@ def sql_starter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", announce(tmp_path / "starters", "sql", monkeypatch))
 
 
-@pytest.mark.processes
+@pytest.mark.acceptance
 def test_readers_and_backups_are_right_beside_writers(tmp_path: Path) -> None:
     read_beside_writers(tmp_path, seed=0, backups=2, seconds=0, rest=2.0)
 

@@ -271,7 +271,6 @@ def test_the_steps_in_its_health_let_a_node_serve_its_entries_again_after_two_ea
             until(lambda node=node: all(is_retained(node, path) for path in paths), "entries", nodes.describe, 120)  # type: ignore[misc]
 
 
-@pytest.mark.durability
 def test_a_voter_that_was_paused_and_killed_catches_up_and_its_store_is_enough_to_recover(tmp_path: Path) -> None:
     with cluster(tmp_path) as nodes:
         a, b, c = start_trio(nodes)

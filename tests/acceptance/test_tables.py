@@ -212,7 +212,6 @@ def test_keys_without_a_copy_are_unavailable_until_their_node_is_back(nodes: Clu
         assert first.get(path).json()["value"] == number
 
 
-@pytest.mark.durability
 def test_counters_are_exact_although_a_node_is_killed(nodes: Cluster) -> None:
     """The client retries what was unclear, and it counts once."""
     counted: list[int] = []

@@ -76,7 +76,6 @@ def restart(nodes: Cluster, *names: str) -> None:
         nodes[name].ready()
 
 
-@pytest.mark.durability
 def test_external_replication_continues_when_its_node_or_its_destination_is_killed(tmp_path: Path) -> None:
     """Nothing is lost, and every version is stored once."""
     with cluster(tmp_path / "here") as nodes, cluster(tmp_path / "there") as there:

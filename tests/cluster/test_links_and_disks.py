@@ -17,7 +17,7 @@ from tests.examples import sample
 app = Application("shop")
 KEYS = [f"/tables/prices/entries/k{number}" for number in range(12)]
 SIMULATED = pytest.param("simulated", marks=pytest.mark.slow)
-REAL = pytest.param("real", marks=[pytest.mark.distribution("nats"), pytest.mark.acceptance, pytest.mark.durability])
+REAL = pytest.param("real", marks=[pytest.mark.distribution("nats"), pytest.mark.acceptance])
 
 
 @pytest.fixture(autouse=True)

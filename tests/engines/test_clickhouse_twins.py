@@ -53,7 +53,8 @@ def test_generated_queries_have_equal_results(twins: Twins, seed: int) -> None:
     twins.check_questions(seed, 20)
 
 
-@pytest.mark.parametrize("seed", sample(1, range(10)))
+@pytest.mark.acceptance
+@pytest.mark.parametrize("seed", range(10))
 def test_generated_statements_have_equal_results(twins: Twins, seed: int) -> None:
     twins.check_statements(seed, 40)
 

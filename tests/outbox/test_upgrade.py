@@ -15,7 +15,7 @@ from tests.outbox.shop import create_tables, query
 from tests.outbox.shop_processes import DELIVERING, STORING, Shops, shops  # noqa: F401
 from tests.sql.pgbouncer import run_pgbouncer
 
-pytestmark = [pytest.mark.acceptance, pytest.mark.durability]
+pytestmark = pytest.mark.acceptance
 
 RELEASE = "7fca3526"  # the last one with version 1 of the tables
 
@@ -51,6 +51,7 @@ def deploy(running: Shops, released: Path, address: str, direct: str, restart: C
     running.finish(direct, direct)
 
 
+@pytest.mark.durability
 def test_on_sqlite(shops: Shops, released: Path, sqlite: str) -> None:  # noqa: F811
     deploy(shops, released, sqlite, sqlite, lambda: None)
 

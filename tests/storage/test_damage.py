@@ -19,6 +19,7 @@ from app_framework._internal.files.disk import LostFileError
 from app_framework.boot import Environment
 from app_framework.testing import DistributionTestHelper
 from tests.documents.http.document_nodes import until
+from tests.examples import sample
 from tests.storage.damage import PATHS, SHOP, WAYS, LoneNode, af, damage, fill, find_command, find_refused, read_alarms
 
 REPLICAS = ("documents/Shop-*/*.db", "tables/prices-*.db")
@@ -181,7 +182,7 @@ def test_one_of_three_nodes_gets_its_data_back(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("way", ["zeros", "noise"])
+@pytest.mark.parametrize("way", sample(1, ["zeros", "noise"]))
 def test_large_replicas_are_replaced_while_they_run(
     distribution: DistributionTestHelper, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, way: str
 ) -> None:

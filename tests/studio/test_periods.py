@@ -9,6 +9,7 @@ from itertools import product
 import httpx
 import pytest
 
+from tests.examples import sample
 from tests.studio.actions.periods import MODULES, compare
 from tests.studio.scripts import Evaluate, run_scripts
 from tests.studio.steady import FIRST, LAST, run_steady_shop
@@ -35,7 +36,7 @@ def js(url: str) -> Iterator[Evaluate]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("grain", ["day", "week", "month", "quarter", "year"])
+@pytest.mark.parametrize("grain", sample(2, ["month", "week", "day", "quarter", "year"]))
 @pytest.mark.parametrize(
     ("cube", "level"),
     [

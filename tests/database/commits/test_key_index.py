@@ -14,6 +14,7 @@ from app_framework.database.engine.duckdb import Cursor
 from app_framework.database.errors import ResultTooLargeError
 from app_framework.database.model.keys import with_keys
 from app_framework.olap import delete_where
+from tests.examples import sample_combinations
 
 ROWS = 20_000
 TEXT = "md5(i::text)"
@@ -152,8 +153,12 @@ def test_a_column_can_have_any_name(name: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cause", ["CHECKPOINT", "/* now */ force checkpoint", "CALL checkpoint()", "large commit"])
-@pytest.mark.parametrize("is_file", [True, False])
+@pytest.mark.parametrize(
+    ("is_file", "cause"),
+    sample_combinations(
+        [True, False], ["CHECKPOINT", "/* now */ force checkpoint", "CALL checkpoint()", "large commit"]
+    ),
+)
 def test_rows_are_found_after_a_checkpoint_has_moved_them(tmp_path: Path, cause: str, is_file: bool) -> None:
     with open_sales(tmp_path, ["i"], 900_000, tmp_path / "a.duckdb" if is_file else ":memory:") as database:
         upsert(database, 1)

@@ -83,7 +83,7 @@ def test_a_write_that_counts_twice_or_is_lost_has_no_order():
         assert bool(list_outcomes([[insert], [Operation(2, 3, None, cells)]], has_key=False)) is is_explained
 
 
-@pytest.mark.slow
+@pytest.mark.acceptance
 def test_writes_have_one_order_through_a_kill_and_an_old_disk():
     with DistributionTestHelper(seed=1) as helper, record_history(helper, 1) as history:
         a, b, _ = history.nodes

@@ -56,7 +56,8 @@ def test_a_new_node_of_a_tree_has_its_facts_at_once(twins: Twins, database: Fore
         database.execute("DELETE FROM twins.sales WHERE account = 900; DELETE FROM twins.accounts WHERE id = 900")
 
 
-@pytest.mark.parametrize("seed", sample(1, range(1, 4)))
+@pytest.mark.acceptance
+@pytest.mark.parametrize("seed", range(1, 4))
 def test_generated_queries_about_the_sample_have_equal_results(database: ForeignDatabase, seed: int) -> None:
     for name in flights.TABLES:
         database.execute(f"DROP TABLE IF EXISTS {name}")

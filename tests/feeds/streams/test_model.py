@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from app_framework.testing import DistributionTestHelper, StreamTester
+from tests.examples import sample
 from tests.feeds.streams.trades import (
     SUBJECT,
     app,
@@ -24,7 +25,7 @@ FAULTS = ("kill", "restore", "server", "cut", "drop", "duplicate", "reorder")
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *SOAK])
-@pytest.mark.parametrize("layout", ["one", "shards", "all", "desks"])
+@pytest.mark.parametrize("layout", sample(2, ["one", "shards", "all", "desks"]))
 def test_tables_equal_the_model_after_faults(
     distribution: DistributionTestHelper, stream: StreamTester, layout: str, seed: int
 ) -> None:

@@ -54,7 +54,7 @@ def write_somewhere(shop: LiveShop, database: Database, model: dict[str, ModelBr
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 100))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 100))])
 def test_results_of_branches(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 2:  # as in a large table
         monkeypatch.setattr(key_index, "INDEXED_ROWS_MIN", 0)

@@ -212,7 +212,7 @@ def with_shortcuts(shop):
         yield subject
 
 
-@kind()
+@kind(marks=None)
 def with_codes(shop):
     settings = shop.configure(regions=WITH_SECRET) | {"olap": {"rewrites": {"member-codes": "always"}}}
     with start_node(shop, add_rule(settings)) as subject:

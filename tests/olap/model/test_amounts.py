@@ -288,7 +288,7 @@ def assert_exact(amounts: Any, decimals: CubeTester, **options: Any) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("aggregates", ["none", [["shop", "customer", "owes", "month", "day"]]])
+@pytest.mark.parametrize("aggregates", sample(1, ["none", [["shop", "customer", "owes", "month", "day"]]]))
 def test_all_measures_equal_those_of_decimals(tmp_path: Path, aggregates: str | list[list[str]]) -> None:
     chance = Random(len(aggregates))
     rows = generate_rows(chance, 0, 600, 2)

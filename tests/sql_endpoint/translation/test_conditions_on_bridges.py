@@ -8,6 +8,7 @@ import pytest
 
 from app_framework import Application
 from app_framework.testing import Client, ContextRunner
+from tests.examples import sample
 
 FILES = {
     "accounts": "account\n1\n2\n3\n4\n",
@@ -90,7 +91,7 @@ def test_two_conditions_keep_the_members_that_meet_both(client, oracle, conditio
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cube", ["billing", "business"])
+@pytest.mark.parametrize("cube", sample(1, ["billing", "business"]))
 def test_generated_conditions_give_the_rows_of_a_join(client, oracle, cube):
     chance = Random(cube)
     for size in (2, 3):

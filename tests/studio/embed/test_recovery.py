@@ -122,6 +122,7 @@ def test_pages_show_a_change_that_only_the_node_of_their_websockets_has(browser,
     assert total.inner_text() == f"{revenue:,}"
 
 
+@pytest.mark.acceptance
 def test_a_silent_connection_is_noticed_within_a_minute(browser, site, shops, relay):
     browser.clock.install()
     visitor = Visitor(browser, site).open(sell_on_both(shops), follows=True)
