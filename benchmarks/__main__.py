@@ -34,8 +34,8 @@ QUICK_ROUNDS = 3
 QUICK_TRIALS = 1
 QUICK_ROWS = 600_000
 LATE_AFTER_S = 24 * 60
-"""From then on, everything is repeated as little as possible, so that a slow machine finishes within half an hour."""
-TIMEOUT_S = 900
+"""From then on, everything is repeated as little as possible. A whole run still takes one to two hours on two cores."""
+TIMEOUT_S = 1800
 """The time after which a benchmark is given up, so that one that hangs does not cost the whole run."""
 
 

@@ -7,6 +7,8 @@ import json
 import random
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache
+from itertools import combinations, cycle, product
 
 import duckdb
 
@@ -90,9 +92,18 @@ def until_covered(connection: KeepAlive, question: Callable[[], Mapping[str, obj
 
 
 def covered_question() -> Mapping[str, object]:
-    """Return a query that was hardly sent before, over few levels."""
-    where = {"month": sorted(random.sample(range(1, 13), 6)), "channel": sorted(random.sample(CHANNELS, 2))}
+    """Return a query over few levels that was not sent before, so that no cached response is measured."""
+    months, channels = next(_shuffle_filters())
+    where = {"month": months, "channel": channels}
     return {"measures": ["lines", "quantity", "revenue"], "levels": ["region", "year"], "where": where}
+
+
+@cache
+def _shuffle_filters() -> Iterator[tuple[Sequence[int], Sequence[str]]]:
+    """Return one iterator over 15,048 filters, because all measurements of a run share a node."""
+    months = [chosen for count in (5, 6, 7) for chosen in combinations(range(1, 13), count)]
+    filters = [*product(months, combinations(CHANNELS, 2))]
+    return cycle(random.sample(filters, len(filters)))
 
 
 def _request(path: str = QUERY) -> bytes:
