@@ -58,6 +58,19 @@ def read_values(tester, measure, levels, **options):
         return str(error)
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize("spelling", ["text", "number"])
+def test_a_year_in_another_hierarchy_does_not_cut_off_the_months_before_it(spelling):
+    dimensions = {
+        "Time": {"date": "day", "levels": ["year", "date"]},
+        "Month": {"levels": {"month": SPELLINGS[spelling]}},
+    }
+    measures = {"amount": {"sum": "amount"}}
+    with CubeTester.of(rows={"sales": ROWS}, dimensions=dimensions, measures=measures, derive=False) as tester:
+        assert read_values(tester, MEASURES["so far"], ["month"], where={"year": 2025}) == [255]
+        assert read_values(tester, MEASURES["opening"], ["year", "month"])[:2] == [None, 1]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("spelling", "above", "below"), sample_combinations(SPELLINGS, ABOVE, BELOW))
 def test_measures_do_not_depend_on_the_spelling_of_months(spelling, above, below):
