@@ -97,6 +97,7 @@ def build_converting(database: Database, total: Mapping[str, Any], **further: ob
         "plain": {"formula": "amount * rate"},
         "plain_newest": {"formula": "amount * newest"},
         "of_b": {"filter": "plain", "where": {"shop": "b"}},
+        "is_large": {"formula": "case when plain > 4 then 1 end"},
         "or_nothing": {"formula": "coalesce(of_b, 0)"},
         "or_amount": {"formula": "coalesce(plain, amount)"},
         "called": {
@@ -123,6 +124,9 @@ def build_converting(database: Database, total: Mapping[str, Any], **further: ob
         ({"siblings": "plain", "hierarchy": "Currency", "aggregate": "sum"}, ["currency", "day"]),
         ({"max_member": "plain", "level": "currency"}, ["day"]),
         ({"rank": "plain", "hierarchy": "Currency"}, ["currency", "day"]),
+        ({"shift": "plain", "level": "day"}, ["currency", "day"]),
+        ({"per": ["currency", "day"], "aggregate": "count", "of": "is_large"}, []),
+        ({"per": ["currency", "day"], "aggregate": "count_distinct", "of": "plain"}, []),
     ],
 )
 def test_an_aggregate_that_would_lack_an_amount_without_a_rate_is_refused(
@@ -133,6 +137,27 @@ def test_an_aggregate_that_would_lack_an_amount_without_a_rate_is_refused(
         cube.query_sync(CubeQuery(measures=["total"], levels=levels, where={"currency": ["USD", "CHF"]}))
     dollars = cube.query_sync(CubeQuery(measures=["total"], levels=levels, where={"currency": "USD"}, totals="all"))
     assert dollars.rows
+
+
+@pytest.mark.promise
+def test_a_cell_without_a_rate_is_null_or_refused_and_never_left_out(still: Database) -> None:
+    cube = build_converting(still, {"formula": "if(plain > 10, 'large', 'small')"})
+
+    def ask(**options: Any) -> list[object]:
+        return cube.query_sync(CubeQuery(["plain", "total"], ["currency", "day"], **options)).column("total")
+
+    largest_first = [{"by": "plain", "descending": True}]
+    assert ask(order=largest_first) == ["large", "small", None, None]
+    assert ask(having={"plain": [None]}) == [None, None]
+    assert ask(order=largest_first, limit=1, where={"currency": "USD"}) == ["large"]
+    for options in ({"limit": 1}, {"top": {"count": 1, "per": ["day"]}}, {"having": {"plain": {"from": 1}}}):
+        with pytest.raises(QueryError, match="'plain' cannot be computed: a lookup finds no value for some amounts"):
+            ask(order=largest_first, **options)
+    sizes = {**DIMENSIONS, "Size": {"levels": {"size": {"per": ["currency", "day"], "of": "total"}}}}
+    measures = {**MEASURES, "total": {"formula": "if(amount * rate > 10, 'large', 'small')"}}
+    cube = Cube.of(CubeDefinition.of("sales", base="sales", dimensions=sizes, measures=measures), still)
+    with pytest.raises(QueryError, match="a lookup finds no value for some amounts"):
+        cube.query_sync(CubeQuery(["amount"], where={"size": "small"}))
 
 
 @pytest.mark.promise

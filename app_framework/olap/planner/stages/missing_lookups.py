@@ -1,18 +1,19 @@
 """Refuses to combine cells of which one has lost its amount because a lookup finds no row. It is pure.
 
 A cell that shows `amount * rate` without a rate is null, which anybody can see. A sum of such cells would just be too
-small. So a formula is checked if the query aggregates it, unless it says itself what a missing value means.
+small, and a top list would lack them. So a formula is checked if the query aggregates it or chooses cells by it, unless
+it says itself what a missing value means. Otherwise it is null, also if it has `greatest` or `case`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from app_framework._internal.tabular.quoting import literal, quote
 from app_framework._internal.worklist import Worklist
 from app_framework.database.expressions.needed_values import NEVER, write_any
-from app_framework.olap.model.aggregation import COUNTS
-from app_framework.olap.model.calculation import Closing, Cumulative, ExtremeMember, Lookup, Per, Rank, Siblings
+from app_framework.olap.model.aggregation import COUNT, FORMULA
+from app_framework.olap.model.calculation import Closing, Cumulative, ExtremeMember, Lookup, Per, Rank, Shift, Siblings
 from app_framework.olap.model.calendar import TIMES
 from app_framework.olap.model.cube_model import (
     AggregateMeasure,
@@ -27,6 +28,7 @@ from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView
 from app_framework.olap.planner.derivations.demand import list_calculations
 from app_framework.olap.planner.derivations.valued_days import MARKER
+from app_framework.olap.planner.reach import is_arithmetic
 from app_framework.olap.planner.stages.columns import write_numbers
 
 NO_ROW = "a lookup finds no value for some amounts, which would be left out"
@@ -34,15 +36,27 @@ NO_ROW = "a lookup finds no value for some amounts, which would be left out"
 
 
 class LookupCheck:
-    """Writes the checks for the formulas of one plan."""
+    """Writes the checks for the formulas of one plan. `choosing` are the measures by which cells are chosen."""
 
-    def __init__(self, plan: CalculationPlan) -> None:
+    def __init__(self, plan: CalculationPlan, choosing: Iterable[str]) -> None:
         self._plan = plan
         self._aggregated: set[str] = set()  # the measures whose null would vanish in an aggregate
         if plan.lookups:
             for measure in built_on((name for _, name in plan.required), plan.known):
-                if _skips_nulls(measure):
+                if _skips_nulls(measure) and not self._counts_values(measure):
                     self._note_aggregated(uses_of(measure)[0])
+            for name in choosing:
+                self._note_aggregated(name)
+
+    def _counts_values(self, measure: Measure) -> bool:
+        """Return whether a measure counts the cells with a value, so that leaving out the others is its purpose.
+
+        One that counts the cells which pass a condition needs all of them.
+        """
+        step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
+        if not isinstance(step, Per | Cumulative | Siblings) or step.aggregation.name != COUNT.name:
+            return False
+        return not any(map(_may_hide_null, self._plan.list_parts(step.of)))
 
     def _note_aggregated(self, name: str) -> None:
         if name in self._aggregated:
@@ -54,7 +68,7 @@ class LookupCheck:
                 for operand in formula.needs:
                     if not isinstance(self._plan.measure(operand), FormulaMeasure):
                         self._note_aggregated(operand)
-        elif isinstance(measure, CalculatedMeasure) and not _is_count(measure):
+        elif isinstance(measure, CalculatedMeasure) and not self._counts_values(measure):
             for used in measure.uses:
                 self._note_aggregated(used)
 
@@ -78,7 +92,8 @@ class LookupCheck:
     def write_checked(self, view: CuboidView, formula: FormulaMeasure) -> str:
         """Write a formula, with an error in the cells where it has an amount and needs a lookup without value."""
         is_marker = formula.name.startswith(MARKER)
-        if not formula.needs or not (is_marker or formula.name in self._aggregated):
+        is_refused = formula.name in self._aggregated
+        if not formula.needs or not (is_marker or is_refused or (self._plan.lookups and _may_hide_null(formula))):
             return formula.sql
         operands = [*self._list_operands(view, formula)]
         amounts = [operand for operand in operands if self._reads_facts(operand)]
@@ -90,7 +105,7 @@ class LookupCheck:
             if amounts and is_number and factor not in amounts and (need := self._write_need(formula, factor)) != NEVER:
                 for is_missing, reason in self._write_missing(view.cuboid, factor, groupings):
                     is_lost = f"CASE WHEN {is_missing} AND ({has_amount}) THEN {need} END"
-                    checks.append(f"WHEN {is_lost} THEN {'1' if is_marker else reason}")
+                    checks.append(f"WHEN {is_lost} THEN {'1' if is_marker else reason if is_refused else 'NULL'}")
         return f"CASE {' '.join(checks)} ELSE {formula.sql} END" if checks else formula.sql
 
     def write_checked_result(self, view: CuboidView, function: CalculatedMeasure) -> str:
@@ -151,16 +166,18 @@ def _skips_nulls(measure: Measure) -> bool:
     """Return whether a measure combines or chooses among the values of cells, and passes over those without one."""
     step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
     if isinstance(step, Cumulative | Closing):
-        return not step.merged and not _is_count(measure)
+        return not step.merged
     if isinstance(step, Per):
-        return not step.picked and not _is_count(measure)
-    return isinstance(step, Siblings | ExtremeMember | Rank) and not _is_count(measure)
+        return not step.picked
+    if isinstance(step, Shift):
+        return not step.strict
+    return isinstance(step, Siblings | ExtremeMember | Rank)
 
 
-def _is_count(measure: Measure) -> bool:
-    """Return whether a measure counts the cells with a value, so that leaving out the others is its purpose."""
-    step = measure.calculation if isinstance(measure, CalculatedMeasure) else None
-    return isinstance(step, Per | Cumulative | Siblings) and step.aggregation.name in COUNTS
+def _may_hide_null(measure: Measure) -> bool:
+    """Return whether a measure is a formula of the user that does more with its operands than arithmetic."""
+    is_written = measure.kind == FORMULA and not measure.name.startswith("#")
+    return isinstance(measure, FormulaMeasure) and is_written and not is_arithmetic(measure)
 
 
 def _write_has_amount(measure: Measure) -> str:

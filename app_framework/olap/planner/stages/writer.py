@@ -52,6 +52,7 @@ class StageWriter:
         run_functions: runs Python functions. Without it the text only shows where they would run.
         calendars: the calendars that are known already.
         spans: the cells of the only cuboid, if they are merged from spans of days.
+        choosing: the measures by whose values cells are left out or grouped.
     """
 
     def __init__(
@@ -64,13 +65,14 @@ class StageWriter:
         run_functions: RunFunctions | None = None,
         calendars: Mapping[CalendarSource, DayTable] | None = None,
         spans: SpanCells | None = None,
+        choosing: Iterable[str] = (),
     ) -> None:
         self._plan = plan
         self._tables = tables
         self._run_functions = run_functions
         self._spans = spans
         self._columns = CellColumns(plan)
-        self._lookups = LookupCheck(plan)
+        self._lookups = LookupCheck(plan, choosing)
         self._time: TimeStageWriter = TimeStageWriter(
             plan,
             where,
