@@ -64,13 +64,16 @@ class Move:
     level: str
     end: Member
 
-    def __call__(self, day: date | None) -> date | None:
+    @property
+    def is_ahead(self) -> bool:
+        return self.by.months < 0 or self.by.days < 0
+
+    def __call__(self, day: date | None, *, ends: bool) -> date | None:
         if day is None:
             return None
         later = self.by.after(day)
         member = member_of(self.level, {"day": later})
-        ahead = self.by.months < 0 or self.by.days < 0
-        return None if (member < self.end if ahead else member > self.end) else later
+        return None if ends and (member < self.end if self.is_ahead else member > self.end) else later
 
 
 @dataclass(frozen=True)
@@ -112,8 +115,9 @@ class Cell:
 
     def moved(self, row: Row) -> Row:
         """Return a row as it counts in this cell."""
+        turns = len({move.is_ahead for move in self.moves}) > 1
         for move in reversed(self.moves):
-            row = {**row, "day": move(row["day"])}
+            row = {**row, "day": move(row["day"], ends=not turns or move is self.moves[0])}
         return row
 
     def of_time(self) -> Cell:
@@ -407,13 +411,14 @@ class Oracle:
         if not more or not (self.looks_along(name) or self.measures[name].reaches):
             return self.cells(cell, more)
         ever = Cell(_without(cell.members, TIME), _without(cell.where, TIME))
-        found = (cell.at(each.members) for each in self.cells(ever, more))
+        members = self._list_filled(name, cell, more) if {*more} <= {*TIME} else self.cells(ever, more)
+        found = (cell.at(each.members) for each in members)
         return [each for each in found if self.rows_of(each) or self.has_value(name, each)]
 
     def list_valued(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
         """Return the periods within a cell in which a measure has a value. A balance needs no rows there."""
         operands = self._list_carried(name, {})
-        periods = self.cells(cell.of_time() if operands else cell, levels)
+        periods = self._list_filled(name, cell, levels) if operands else self.cells(cell, levels)
         found = [cell.at(period.members) for period in periods]
         found = [
             one
@@ -421,6 +426,16 @@ class Oracle:
             if self.rows_of(replace(one, fixed=())) or any(self._finds_value(each, one) for each in operands)
         ]
         return [one for one in found if self.value(name, one) is not None]
+
+    def _list_filled(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
+        """Return the periods within a cell that have rows, or into which the shifts of a measure move some."""
+        times = cell.of_time()
+        found = {one.key: one for one in self.cells(times, levels)}
+        where = {**times.where, **{level: [member] for level, member in times.members.items()}}
+        for moves in filter(None, self._list_moves(name)) if not cell.moves else ():
+            filled = (times.at(one.members) for one in self._list_periods(moves, levels, where))
+            found |= {one.key: one for one in filled}
+        return sorted(found.values(), key=lambda one: _null_last(one.members[level] for level in levels))
 
     def list_periods(self, name: str, cell: Cell, levels: Sequence[str]) -> list[Cell]:
         """Return the periods within a cell that have rows, or a value of a measure from other days, in their order."""

@@ -6,8 +6,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
 from enum import Enum, auto
+from math import ceil
 
 from app_framework._internal.tabular.quoting import quote
+from app_framework.olap.calendars.placeholders import FIRST_DAY, LAST_DAY
 from app_framework.olap.model.calculation import DateShift
 from app_framework.olap.model.calendar import SECOND_US, TRUNCATION_UNITS, Period
 from app_framework.olap.model.dimension import Condition, Level
@@ -41,6 +43,8 @@ START = quote("#start")
 
 MARGIN_DAYS = 371
 """The days that complete the first and the last period, which is at most a year of 53 weeks."""
+_MONTH_DAYS_MAX = 31
+_DAY_S = 86_400
 
 Columns = Callable[[Level], tuple[str, str]]
 """Returns the SQL of the member of a level and of its sort key in another table."""
@@ -136,7 +140,7 @@ class Calendar:
     def margin(self) -> int:
         """The number of days that are added at both ends."""
         is_whole = self.whole or any(move.members or move.level not in self.clock[-1:] for move in self.moves)
-        return MARGIN_DAYS if is_whole else 0
+        return (MARGIN_DAYS if is_whole else 0) + count_detour_days(self.moves)
 
     def has(self, level: Level) -> bool:
         """Return whether the members of a level are a column, or computed from columns by the query."""
@@ -171,6 +175,26 @@ class Calendar:
         if self.clock[0].type.family == "zoned" and not period.is_exact:
             time = f"CAST({time} AS TIMESTAMP)"  # days and months are those of the clock on the wall
         return f"CAST({period.before(time) if back else period.after(time)} AS {kind})"
+
+
+def count_detour_days(moves: Sequence[DateShift]) -> int:
+    """Return how far beyond the facts shifts may lead before they turn back, 0 if all have one direction.
+
+    Next month's sales of last year are known, although the way to them leads through a month after the last row.
+    """
+    lengths = [*map(_estimate_days, moves)]
+    back = sum(days for days in lengths if days > 0)
+    ahead = -sum(days for days in lengths if days < 0)
+    return min(back, ahead, (LAST_DAY - FIRST_DAY).days)
+
+
+def _estimate_days(move: DateShift) -> int:
+    """Return the most days that a shift goes back. They are negative if it looks ahead."""
+    if move.period is None:
+        assert move.members is not None
+        return MARGIN_DAYS * move.members[1]
+    days = _MONTH_DAYS_MAX * abs(move.period.months) + abs(move.period.days) + ceil(abs(move.period.seconds) / _DAY_S)
+    return days if move.period.later else -days
 
 
 def write_first_day(parts: Mapping[str, str]) -> str:

@@ -14,7 +14,6 @@ from app_framework.olap.model.calculation import (
     AtEnd,
     Closing,
     Cumulative,
-    DateShift,
     Earlier,
     Filtered,
     LastMember,
@@ -30,7 +29,6 @@ from app_framework.olap.model.cube_model import (
     Measure,
     applications_of,
     built_on,
-    uses_of,
 )
 from app_framework.olap.model.dimension import Level, place_of, read_by
 from app_framework.olap.model.language import ROWS_OF
@@ -49,6 +47,7 @@ from app_framework.olap.planner.derivations.ignored_filters import find_left_fil
 from app_framework.olap.planner.derivations.own_calendars import mask_foreign_cells
 from app_framework.olap.planner.derivations.own_levels import OwnLevels
 from app_framework.olap.planner.derivations.valued_days import mark_values, search_with_lookups
+from app_framework.olap.planner.reach import needs_no_rows
 from app_framework.olap.planner.running_totals import is_running_total
 from app_framework.olap.planner.windows import has_value
 
@@ -113,7 +112,7 @@ def empty_cells_within_one_period(demand: Demand, closing: Closing) -> Derivatio
 
     A running total would find the date all the same, and return its own value.
     """
-    if not closing.before or demand.measure.is_final or not _reads_other_days(demand, closing.of):
+    if not closing.before or demand.measure.is_final or not needs_no_rows(closing.of, demand.known, closing.level):
         return None
     way = closing.level
     own = {key for key in demand.cuboid.keys if divides(key.level, way) and decides((key.level,), way)}
@@ -135,7 +134,7 @@ def read_balance(demand: Demand, closing: Closing) -> Derivation:
         before=closing.before,
         alone=all(isinstance(step, Filtered | Signed) for step in steps),
         own=closing.own,
-        empty=_reads_other_days(demand, closing.of),
+        empty=needs_no_rows(closing.of, demand.known, closing.level),
     )
     last = _fit_last_member(demand, last)
     if find_valued(closing.of, demand.known).kind in COUNTS:
@@ -242,14 +241,6 @@ def _list_coarser(demand: Demand, walk: Cumulative | Closing) -> list[Level]:
         if isinstance(step, Cumulative):
             levels |= {level for level in step.coarser if is_above(level, walk.level)}
     return sorted(levels, key=lambda level: level.ordinal)
-
-
-def _reads_other_days(demand: Demand, name: str) -> bool:
-    """Return whether a measure, or one in its formula, reads other days, so that it needs no rows in a cell."""
-    measure = demand.known[name]
-    if isinstance(measure, CalculatedMeasure) and not isinstance(measure.calculation, Filtered):
-        return isinstance(measure.calculation, Cumulative | Closing | DateShift)
-    return any(_reads_other_days(demand, used) for used in uses_of(measure))
 
 
 def _fit_last_member(demand: Demand, last: LastMember) -> LastMember:

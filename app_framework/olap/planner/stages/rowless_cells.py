@@ -70,6 +70,10 @@ class RowlessCellWriter:
         outer_cells = self.write_cells(outer_cuboid)
         if times is not None and isinstance(per, Per) and per.picked:
             outer_cells = self.tables.add("picked", self._write_picked_times(per, times, self.tables.read(outer_cells)))
+        elif times is not None and per.fills:
+            filled = [self.tables.share(self.write_cells(one)) for one in list_times(cuboid, members, self.plan.time)]
+            sources = [(cells, of_times, of_times) for cells in filled for of_times, _, _ in groupings]
+            outer_cells = self.tables.add("periods", write_periods(times, sources))
         tables = own, outer_cells, self.write_cells(members)
         for table in tables:
             self.tables.read(table, max(1, len(groupings)))
