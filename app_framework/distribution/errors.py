@@ -98,6 +98,7 @@ class DataNodeUnavailableError(ServiceUnavailableError):
 
     missing: Sequence[Mapping[str, object]]  # each missing data cube: ``{"node": …, "members": …}``
     reason: str = ""  # the reason, as far as it is known
+    may_be_left_out: bool = True  # False if the query was refused although it allows a partial result
 
     def __post_init__(self) -> None:
         self.missing = tuple(self.missing)
@@ -121,9 +122,8 @@ class DataNodeUnavailableError(ServiceUnavailableError):
             needed = f"nodes {', '.join(first)} and {last}"
         verb = "does" if len(self.missing) == 1 else "do"
         reason = f" ({self.reason})" if self.reason else ""
-        return (
-            f"This needs {needed}, which {verb} not respond now{reason}. Try again later, or request a partial answer."
-        )
+        advice = ", or request a partial answer" if self.may_be_left_out else "; even a partial answer needs it"
+        return f"This needs {needed}, which {verb} not respond now{reason}. Try again later{advice}."
 
 
 def _describe_missing(missing: Mapping[str, object]) -> str:

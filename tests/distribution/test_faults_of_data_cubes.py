@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from datetime import date
 from random import Random
 from typing import Any
 
@@ -477,9 +478,36 @@ def test_a_silent_node_is_needed_for_members_that_no_other_one_has(distribution:
     distribution.advance(1)
     distribution.kill(b)
     distribution.advance(10)
-    for regions in ("W", ["N", "W"], {"from": "T"}):
+    for regions in ("W", ["N", "W"], {"from": "T"}, {"not": ["S"]}, {"prefix": "N"}, {"from": "A", "to": "P"}):
         assert "needs node 'b'" in str(world.error(["revenue.sum"], where={"region": regions}))
     assert world.query(["revenue.sum"], where={"region": "N"}).value == 1
+
+
+@pytest.mark.parametrize("members", [[1, 2, 4], [date(2025, 1, day) for day in (1, 2, 4)]], ids=["numbers", "dates"])
+def test_a_range_needs_no_silent_node_if_the_others_have_each_of_its_values(distribution, members) -> None:
+    first, second, fourth = members
+    model = {"dimensions": {"Day": ["day"]}}
+    distribution.data_node("a", {"sales": [{"day": day, "revenue": 1} for day in members]}, **model)
+    b = distribution.data_node("b", {"sales": [{"day": first - (second - first), "revenue": 10}]}, **model)
+    world = distribution.query_node("world", {"app": ["day"]})
+    distribution.kill(b)
+    distribution.advance(10)
+    assert world.query(["revenue.sum"], where={"day": {"from": first, "to": second}}).value == 2
+    assert world.query(["revenue.sum"], any=[{"day": first}, {"day": fourth}]).value == 2
+    for days in ({"from": first, "to": fourth}, {"from": fourth}):
+        assert "needs node 'b'" in str(world.error(["revenue.sum"], where={"day": days}))
+
+
+def test_a_refused_partial_query_gets_no_advice_to_be_one(distribution) -> None:
+    """A new query cube does not know the newest day of a dead node, which decides the default."""
+    newest_first = {"column": "day", "order": {"descending": True}}
+    model = {"dimensions": {"Day": {"levels": {"day": newest_first}, "slicing": True}, "Region": ["region"]}}
+    for node in "ab":
+        distribution.data_node(node, {"sales": [{"day": date(2025, 1, 1), "region": node, "revenue": 1}]}, **model)
+    world = distribution.query_node("world", {"app": ["region"]})
+    distribution.kill("b")
+    distribution.restart(world)
+    assert str(world.error(["revenue.sum"], unavailable="partial")).endswith("even a partial answer needs it.")
 
 
 def is_complete(masking: asyncio.Task[MaskReport]) -> bool:

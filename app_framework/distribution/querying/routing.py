@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from copy import copy
 from dataclasses import dataclass, field, replace
+from datetime import date
 from functools import cached_property
 from itertools import product
 from typing import Protocol
@@ -188,13 +189,12 @@ class RoutingTable:
         return _list_served_members(self.holders[id_], level)
 
     def owns_all(self, where: Sequence[NamedFilter], without: str) -> bool:
-        """Return whether conditions list members of a distributing level that other data cubes serve."""
+        """Return whether other data cubes serve all members of a distributing level that can pass some conditions."""
         others = [holder for holder in self.holders.values() if holder.id != without]
         return any(
-            not frozenset(test.members).difference(*(_list_served_members(holder, level.name) for holder in others))
+            _passes_only(frozenset[object]().union(*(_list_served_members(one, level.name) for one in others)), tests)
             for level in self.levels
-            for test in _find_filters(level, where)
-            if isinstance(test, In | _Paths)
+            if (tests := _find_filters(level, where))
         )
 
     @cached_property
@@ -242,23 +242,16 @@ class RoutingTable:
                 yield MissingDataCube(holder.id, holder.node, moved)
 
     def list_possible_owners(self, where: Sequence[NamedFilter], usable: Set[str]) -> list[MissingDataCube]:
-        """Return the data cubes that cannot be queried, if conditions ask for members that no data cube has.
+        """Return the data cubes that cannot be queried, unless conditions let only the members of others pass.
 
-        Any of them may have got such a member since it sent its own. Replicas stand in for each other instead.
+        Any of them may have got a further member since it sent its own. Replicas stand in for each other instead.
         """
         silent = [holder for holder in self.holders.values() if holder.id not in usable]
         if self.overlap or not silent:
             return []
         filters = {level.name: _find_filters(level, where) for level in self.levels}
-        if not any(self._asks_for_unknown(level, tests) for level, tests in filters.items() if tests):
-            return []
-        return [MissingDataCube(holder.id, holder.node) for holder in silent if self._held(holder, filters) is None]
-
-    def _asks_for_unknown(self, level: str, tests: Sequence[_Test]) -> bool:
-        known = frozenset[object]().union(*(self.list_held(id_, level) for id_ in self.holders))
-        if listed := [frozenset(test.members) for test in tests if isinstance(test, In | _Paths)]:
-            return bool(_passing(listed[0], tests) - known)
-        return not _passing(known, tests)
+        unneeded = (holder for holder in silent if self._held(holder, filters) is None)
+        return [MissingDataCube(holder.id, holder.node) for holder in unneeded if not self.owns_all(where, holder.id)]
 
     @cached_property
     def _hidden(self) -> Mapping[str, Members]:
@@ -419,6 +412,29 @@ def _passing(members: Members, tests: Sequence[_Test]) -> Members:
     for test in tests:
         members = _filter_members(members, test)
     return members
+
+
+def _passes_only(members: Members, tests: Sequence[_Test]) -> bool:
+    """Return whether no value other than some members can pass some conditions."""
+    for test in tests:
+        if isinstance(test, _Either) and all(_passes_only(members, one) for one in test.alternatives):
+            return True
+        listed = _list_passing(test, len(members))
+        if listed is not None and _passing(listed, tests) <= members:
+            return True
+    return False
+
+
+def _list_passing(test: _Test, most: int) -> Members | None:
+    """Return all values that can pass a condition, None if they are endless. A range may have `most` and its bounds."""
+    if isinstance(test, In | _Paths):
+        return frozenset(test.members)
+    low, high = (test.low, test.high) if isinstance(test, Between) else (None, None)
+    if type(low) is type(high) is date and (high - low).days <= most + 1:
+        return frozenset(map(date.fromordinal, range(low.toordinal(), high.toordinal() + 1)))
+    if type(low) is type(high) is int and high - low <= most + 1:
+        return frozenset(range(low, high + 1))
+    return None
 
 
 def _filter_members(members: Members, test: _Test) -> Members:

@@ -89,14 +89,15 @@ def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
     world = distribution.query_node("world", applications={"app": ["region"]})
     before = world.query(measures=["app"]).versions
     distribution.delete("a", "facts", {"region": "X"})
-    asked: dict[str, Any] = {"measures": ["app"], "where": {"region": {"not": ["N"]}}, "version": before}
+    distribution.insert("b", "facts", [{"region": "X", "amount": 8}])
+    asked: dict[str, Any] = {"measures": ["app"], "where": {"region": ["S", "X"]}, "version": before}
     assert world.query(**asked).value == 6
     distribution.kill("a")
     distribution.advance(5)
     for _ in ("it is silent", "the query node begins anew"):
         with pytest.raises(ServiceUnavailableError, match="'a'"):
             world.query(**asked)
-        assert world.query(measures=["app"], where={"region": {"not": ["N"]}}).value == 2
+        assert world.query(measures=["app"], where={"region": ["S", "X"]}).value == 10
         distribution.restart(world)
 
 
