@@ -71,6 +71,9 @@ def release_free_pages():
 def purge_and_count_spilled_bytes(database: Autowired[Database]) -> int:
     release_free_pages()
     with closing(database.engine.cursor()) as cursor:
+        # An index cannot be evicted. Without one, DuckDB may accept the limit, and then runs no statement.
+        cursor.execute("CREATE TEMPORARY TABLE pinned (id INTEGER PRIMARY KEY)")
+        cursor.execute("INSERT INTO pinned VALUES (1)")
         with suppress(ResultTooLargeError):
             cursor.execute("SET GLOBAL memory_limit = '1kB'")
         return cursor.count("SELECT sum(temporary_storage_bytes) FROM duckdb_memory()")
