@@ -26,7 +26,7 @@ KEY_CHARS_MAX = 4_000
 
 PLAIN_PARTS = frozenset({
     "cube", "tree", "joins", "conditions", "keys", "totals", "aggregates", "measures", "order", "limit", "offset",
-    "top", "having", "time_zone", "hints", "roles",
+    "top", "having", "choosing", "time_zone", "hints", "roles",
 })  # fmt: skip
 """The parts of a plan that only filters, groups and sorts rows. Of these, only `tree` depends on a rule."""
 
