@@ -58,11 +58,12 @@ class Period:
 
 @dataclass(frozen=True)
 class Move:
-    """Every row counts one period later, but not after the last member of a level that has rows."""
+    """Every row counts one period later, but only between the first and the last member of a level that has rows."""
 
     by: Period
     level: str
-    end: Member
+    first: Member
+    last: Member
 
     @property
     def is_ahead(self) -> bool:
@@ -73,7 +74,7 @@ class Move:
             return None
         later = self.by.after(day)
         member = member_of(self.level, {"day": later})
-        return None if ends and (member < self.end if self.is_ahead else member > self.end) else later
+        return later if not ends or self.first <= member <= self.last else None
 
 
 @dataclass(frozen=True)
@@ -274,7 +275,7 @@ class Oracle:
     def plan_move(self, by: Period, level: str) -> Move:
         """Return a shift that ends with the rows of the cube."""
         known = [member_of(level, row) for row in self.rows if row["day"] is not None] or [()]
-        return Move(by, level, min(known) if by.months < 0 or by.days < 0 else max(known))
+        return Move(by, level, min(known), max(known))
 
     def list_parts(self, name: str) -> list[Measure]:
         """Return a measure with all that it is computed from."""
@@ -489,6 +490,7 @@ class Oracle:
 
     def _valued(self, of: str, level: str, account: Cell, needs_rows: bool, has_zero: bool) -> set[Member]:
         """Return the members of a level of time at which a measure has a value for an account."""
+        needs_rows = needs_rows and not any(part.move for part in self.list_parts(of))
         days = self.cells(account, path_of(level)) if needs_rows else self.list_periods(of, account, path_of(level))
         count = self.measures[of]
         if needs_rows and count.found_by:
@@ -631,7 +633,7 @@ def shift(
             return None
         return oracle.value(of, line[there])
 
-    return Measure(compute, reaches=strict, of=of, keeps_counts=True, adds_rows=strict, hierarchy=frozenset(TIME))
+    return Measure(compute, carries=strict, of=of, keeps_counts=True, adds_rows=strict, hierarchy=frozenset(TIME))
 
 
 def date_shift(of: str, level: str, by: Period) -> Measure:

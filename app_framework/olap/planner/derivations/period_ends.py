@@ -14,6 +14,7 @@ from app_framework.olap.model.calculation import (
     AtEnd,
     Closing,
     Cumulative,
+    DateShift,
     Earlier,
     Filtered,
     LastMember,
@@ -136,6 +137,9 @@ def read_balance(demand: Demand, closing: Closing) -> Derivation:
         own=closing.own,
         empty=needs_no_rows(closing.of, demand.known, closing.level),
     )
+    if any(isinstance(step, DateShift) for step in steps):  # it also has values on days without any rows
+        demand, base, look_back = mask_window(demand, closing, last.path)
+        last = replace(last, base=base, look_back=look_back)
     last = _fit_last_member(demand, last)
     if find_valued(closing.of, demand.known).kind in COUNTS:
         demand, last = _end_with_rows(demand, last)

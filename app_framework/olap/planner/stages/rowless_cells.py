@@ -19,7 +19,13 @@ from app_framework.olap.planner.derivations.cells_without_rows import (
     list_times,
 )
 from app_framework.olap.planner.fixed_members import write_is_picked, write_picked_members
-from app_framework.olap.planner.missing_members import with_all, with_moved, write_near_days, write_periods
+from app_framework.olap.planner.missing_members import (
+    with_all,
+    with_moved,
+    write_empty_totals,
+    write_near_days,
+    write_periods,
+)
 from app_framework.olap.planner.stages.columns import CellColumns
 from app_framework.olap.planner.stages.tables import StatementTables
 from app_framework.olap.planner.time_stages import TimeStageWriter, write_empty_ends
@@ -133,7 +139,15 @@ class RowlessCellWriter:
         rough = self.tables.share(self.write_cells(coarse))
         tables = [self.time.write_last_members(reader, last) for reader in self.plan.end_readers[coarse, last]]
         ends = tables[0] if len(tables) == 1 else f"(FROM {' UNION ALL BY NAME FROM '.join(tables)})"
-        return write_empty_ends(last, coarse, groupings, cuboid, (own, rough, ends))
+        cells = write_empty_ends(last, coarse, groupings, cuboid, (own, rough, ends))
+        read = {target(end, coarse, grouping) for grouping in groupings}
+        # A share in such a cell also needs its total, which may have no rows on that day either.
+        totals = [total for total in sorted(known - read) if any(total | finer == total for finer in read)]
+        if not totals:
+            return cells
+        table = self.tables.share(self.tables.add("ends", cells))
+        missing = with_moved(cuboid, table, f"({write_empty_totals(cuboid, totals, table)})", ())
+        return f"SELECT * FROM {table}\nUNION ALL BY NAME\n{missing}"
 
     def add_rowless_members(
         self, cuboid: Cuboid, cells: str, completing: Sequence[Cuboid], members: Sequence[str]
