@@ -89,7 +89,7 @@ def test_what_a_dead_node_held_in_an_older_version_is_not_what_it_holds_now(
     world = distribution.query_node("world", applications={"app": ["region"]})
     before = world.query(measures=["app"]).versions
     distribution.delete("a", "facts", {"region": "X"})
-    distribution.insert("b", "facts", [{"region": "X", "amount": 8}])
+    distribution.commit("b", "facts", [{"region": "X", "amount": 8}])
     asked: dict[str, Any] = {"measures": ["app"], "where": {"region": ["S", "X"]}, "version": before}
     assert world.query(**asked).value == 6
     distribution.kill("a")
