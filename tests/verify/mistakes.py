@@ -66,7 +66,7 @@ OF_DATES = {
     "a filter that cuts the past": Mistake(look_back_filters.left_behind, " or decides(path, level)", "", seed=2),
     "an opening on the first day": Mistake(spans._DayReader._find_balance, "dated[0] - 1", "dated[0]", seed=4362),
     "a shift by a member too many": Mistake(day_sets._match_positions, "s.run0 + ", "s.run0 + 1 + ", seed=5556),
-    "a lost shift inside a shift": Mistake(day_sets.chain_pairs, 'f"i.{READ}"', 'f"o.{READ}"', seed=30371),
+    "a lost shift inside a shift": Mistake(day_sets.chain_pairs, 'f"i.{READ}"', 'f"o.{READ}"', seed=1934),
     "an ignored calendar table": Mistake(
         CalendarFinder._list_in_table, "self._find_table(date, levels)", "None", seed=3985
     ),
