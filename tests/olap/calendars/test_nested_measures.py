@@ -93,16 +93,18 @@ def test_a_balance_over_a_running_total_has_the_shops_without_rows_on_the_last_d
         pytest.param([shifted("P1M")], marks=pytest.mark.promise, id="shift"),
         pytest.param([shifted("-P1M"), {"share": "inner", "hierarchy": "Shop"}], marks=pytest.mark.slow, id="share"),
         pytest.param([{"cumulative": "inner", "level": "month"}, shifted("P1M")], marks=pytest.mark.slow, id="total"),
-        pytest.param([{"shift": "inner", "level": "month", "strict": True}], marks=pytest.mark.slow, id="strict"),
+        pytest.param([{"shift": "inner", "level": "month", "strict": True}], marks=pytest.mark.promise, id="strict"),
     ],
 )
 def test_a_month_closes_with_its_own_value_also_if_it_has_no_rows(shop, inner):
     levels = ["shop", "year", "month"]
     values = ask(shop, inner, levels)
-    assert ask(shop, [*inner, {"closing": "inner", "level": "month"}], levels).items() >= values.items() != {}.items()
+    balances = ask(shop, [*inner, {"closing": "inner", "level": "month"}], levels)
+    assert values
+    assert {cell: balances.get(cell) for cell in values} == values
 
 
-@pytest.mark.slow
+@pytest.mark.promise
 def test_a_closing_share_has_its_total_if_only_other_shops_have_rows_on_the_last_day(shop):
     share = [{"cumulative": "inner", "level": "date"}, {"share": "inner", "hierarchy": "Shop"}]
     assert ask(shop, [*share, {"closing": "inner", "level": "date"}], ["shop"], where={"shop": "b"}) == {("b",): 1}
@@ -112,7 +114,7 @@ def test_a_closing_share_has_its_total_if_only_other_shops_have_rows_on_the_last
     "inner",
     [
         pytest.param([shifted("P1M")], marks=pytest.mark.promise, id="one shift"),
-        pytest.param([shifted("P1M"), shifted("P1M")], marks=pytest.mark.slow, id="two shifts"),
+        pytest.param([shifted("P1M"), shifted("P1M")], marks=pytest.mark.promise, id="two shifts"),
     ],
 )
 def test_months_into_which_a_shift_moves_rows_are_compared_with_the_others(shop, inner):
