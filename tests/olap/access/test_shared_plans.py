@@ -84,10 +84,27 @@ def test_a_reader_gets_the_same_after_others_as_if_it_were_the_first(cube, datab
     assert make_reader(cube, "shop", "alp").query_sync(query).rows != later.rows
 
 
-def test_readers_of_one_rule_plan_a_query_once(cube, monkeypatch):
-    planned = []
+@pytest.fixture
+def planned(monkeypatch):
+    calls = []
     plan_query = planner.plan_query
-    monkeypatch.setattr(planner, "plan_query", lambda *arguments: planned.append(1) or plan_query(*arguments))
+    monkeypatch.setattr(planner, "plan_query", lambda *arguments: calls.append(1) or plan_query(*arguments))
+    return calls
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        CubeQuery(["so_far"], ["month", "item"]),
+        CubeQuery(["x"], ["month"], define={"x": {"cumulative": "revenue", "level": "date"}}),
+    ],
+)
+def test_a_new_query_with_a_calculated_measure_is_planned_once(cube, planned, query):
+    assert cube.query_sync(query).rows
+    assert len(planned) == 1
+
+
+def test_readers_of_one_rule_plan_a_query_once(cube, planned):
     for at, members in enumerate([["alp"], ["bay"], ["alp", "cove"], []]):
         query = replace(QUERIES[1], timeout=10 + at, min_version={"local": 1})
         make_reader(cube, "shop", *members).query_sync(query)
