@@ -63,5 +63,6 @@ class CubeRead:
     null_measures: list[str] = field(default_factory=list)  # those that rows made of the groups show as null
     null_levels: list[str] = field(default_factory=list)  # those of `CubeNames.unshown` that single rows show as null
     added_levels: list[str] = field(default_factory=list)  # those through a bridge whose groups may be added later
+    skipped: list[str] = field(default_factory=list)  # the columns of measures whose null would not be seen
     sets: list[tuple[str, ...]] = field(default_factory=list)  # the groups of each grouping set, if there are several
     first: FirstRows | None = None  # the rows that are enough for the result; None if all are needed

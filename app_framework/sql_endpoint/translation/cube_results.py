@@ -22,7 +22,7 @@ from app_framework.olap.execution.arrow import arrow_type, to_table
 from app_framework.olap.execution.drillthrough import COLUMNS_MAX, SHARED_KINDS, name_share
 from app_framework.olap.freshness import read_state
 from app_framework.olap.planner.cells import indented
-from app_framework.olap.query import Unavailable
+from app_framework.olap.query import NotIn, Unavailable
 from app_framework.sql_endpoint.catalogue.catalog import CatalogCursor
 from app_framework.sql_endpoint.errors import (
     DIVISION_BY_ZERO,
@@ -256,7 +256,8 @@ class CubeResults:
 
         builder, measures = await self.in_thread(write)
         columns = [*read.groups, *(measure.column for measure in read.measures)] or [ROWS]
-        return await self._run_query(builder, measures, columns, read.first)
+        skipped = [name for name, one in zip(measures, read.measures, strict=False) if one.column in read.skipped]
+        return await self._run_query(builder, measures, columns, read.first, skipped)
 
     async def _members(self, read: CubeRead, level: LevelRead) -> pa.Table:
         """Return the members of an aggregated level in each group, with the number of their rows."""
@@ -275,16 +276,24 @@ class CubeResults:
         return table.add_column(len(columns), ARGUMENT, table.column(same)) if same else table
 
     async def _run_query(
-        self, builder: CubeQueryBuilder, measures: Sequence[str], columns: Sequence[str], first: FirstRows | None = None
+        self,
+        builder: CubeQueryBuilder,
+        measures: Sequence[str],
+        columns: Sequence[str],
+        first: FirstRows | None = None,
+        skipped: Sequence[str] = (),
     ) -> pa.Table:
         await self._choose_members(builder)
         order, places = builder.order(measures, columns, first) if first is not None else ([], [])
         limit = None if first is None or not builder.levels else first.count
         levels = list(dict.fromkeys(builder.levels))  # different expressions can be the same after folding
+        # All cells pass this condition, but the cube refuses those that lack a rate, as it does for a top list.
+        sorting = [term["by"] for term in order]
+        having = {measure: NotIn(()) for measure in skipped if measure not in sorting}
         query = CubeQuery(
             measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=builder.where,
             define=builder.define, limit=limit, order=order, time_zone=self._choose_zone(builder),
-            unavailable=self._unavailable,
+            having=having, unavailable=self._unavailable,
         )  # fmt: skip
         name = builder.cube.table.name
         audited = self._access.check_query(name, query)

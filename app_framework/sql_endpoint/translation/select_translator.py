@@ -33,6 +33,7 @@ from app_framework.sql_endpoint.translation.merging import (
     with_columns,
 )
 from app_framework.sql_endpoint.translation.rebuilt_rows import rebuild_rows
+from app_framework.sql_endpoint.translation.skipped_nulls import note_skipped_measures
 from app_framework.sql_endpoint.typing.calls import AGGREGATE
 from app_framework.sql_endpoint.typing.expressions import RANDOM
 from app_framework.sql_endpoint.typing.queries import HAS_INTERVALS, TypedStatement
@@ -95,6 +96,7 @@ def translate(statement: TypedStatement, cubes: Mapping[str, CubeNames], *, is_l
         if len(reads) == 1:  # the rows of one cube could filter another
             read.null_levels = list_null_levels(select, read, others)
         read.added_levels = list_added_levels(select, read, others)
+    note_skipped_measures(root, translated_selects, named)
     return reads
 
 
