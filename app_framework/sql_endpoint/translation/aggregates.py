@@ -147,6 +147,7 @@ class AggregateWriter:
             parts.append(self._times(otherwise, reduce(lambda a, b: tree.call("-", arguments=[a, b]), counts)))
         if len(parts) == 1:
             return parts[0]
+        self._read.skipped.update(_list_columns(tree.any_of(parts)))
         known = tree.any_of([tree.operator("OPERATOR_IS_NOT_NULL", self._copy(part)) for part in parts])
         return tree.case([(known, reduce(lambda a, b: tree.call("+", arguments=[a, b]), map(_default_to_zero, parts)))])
 

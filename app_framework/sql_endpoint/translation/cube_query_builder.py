@@ -13,6 +13,7 @@ import duckdb
 from app_framework._internal.tabular.quoting import quote
 from app_framework.database.expressions.functions import FUNCTIONS, OPERATORS
 from app_framework.olap.builder.query_measures import GROWING, JOINING
+from app_framework.olap.model.language import LOOKUP
 from app_framework.sql_endpoint.syntax.syntax_tree import Node, name_of
 from app_framework.sql_endpoint.translation.constants import Constants, list_columns, select_of
 from app_framework.sql_endpoint.translation.cube_names import CubeNames
@@ -64,6 +65,18 @@ class CubeQueryBuilder:
                 measure = self.defined({"filter": measure, "where": own.where}) if own.where else measure
             measures.append(measure)
         return measures
+
+    def list_skipped(self, read: CubeRead, measures: Sequence[str]) -> list[str]:
+        """Return the measures of the query in which no rate may be missing, given the result of `measures_of`."""
+        named = [*zip(read.measures, measures, strict=False)]
+        skipped = [name for one, name in named if one.column in read.skipped and self.cube.is_derived(one.measure)]
+        factors = [(self.cube.kinds.get(one.measure), name) for one, name in named if one.column in read.factors]
+        # The cube checks formulas, so a product of the statement is repeated there. Its amounts may come from a join.
+        for rate in (name for kind, name in factors if kind == LOOKUP):
+            amounts = [name for kind, name in factors if kind != LOOKUP] or [self.defined(ROW_COUNT)]
+            amount = " + ".join(f"abs(coalesce(CAST({quote(name)} AS DOUBLE), 0))" for name in amounts)
+            skipped.append(self.defined({"formula": f"({amount}) * {quote(rate)}"}))
+        return skipped
 
     def filter(self, conditions: Sequence[Node]) -> None:
         """Add conditions to the filters. Those that are no filters become levels that the query defines."""

@@ -63,6 +63,7 @@ class CubeRead:
     null_measures: list[str] = field(default_factory=list)  # those that rows made of the groups show as null
     null_levels: list[str] = field(default_factory=list)  # those of `CubeNames.unshown` that single rows show as null
     added_levels: list[str] = field(default_factory=list)  # those through a bridge whose groups may be added later
-    skipped: list[str] = field(default_factory=list)  # the columns of measures whose null would not be seen
+    skipped: set[str] = field(default_factory=set)  # the columns of measures whose null would not be seen
+    factors: set[str] = field(default_factory=set)  # those of them by which other columns are multiplied or divided
     sets: list[tuple[str, ...]] = field(default_factory=list)  # the groups of each grouping set, if there are several
     first: FirstRows | None = None  # the rows that are enough for the result; None if all are needed

@@ -256,8 +256,7 @@ class CubeResults:
 
         builder, measures = await self.in_thread(write)
         columns = [*read.groups, *(measure.column for measure in read.measures)] or [ROWS]
-        skipped = [name for name, one in zip(measures, read.measures, strict=False) if one.column in read.skipped]
-        return await self._run_query(builder, measures, columns, read.first, skipped)
+        return await self._run_query(builder, measures, columns, read.first, builder.list_skipped(read, measures))
 
     async def _members(self, read: CubeRead, level: LevelRead) -> pa.Table:
         """Return the members of an aggregated level in each group, with the number of their rows."""
@@ -287,11 +286,11 @@ class CubeResults:
         order, places = builder.order(measures, columns, first) if first is not None else ([], [])
         limit = None if first is None or not builder.levels else first.count
         levels = list(dict.fromkeys(builder.levels))  # different expressions can be the same after folding
-        # All cells pass this condition, but the cube refuses those that lack a rate, as it does for a top list.
+        # All cells pass this condition, but the cube refuses those whose result lacks a rate, as for a top list.
         sorting = [term["by"] for term in order]
         having = {measure: NotIn(()) for measure in skipped if measure not in sorting}
         query = CubeQuery(
-            measures=list(dict.fromkeys([*measures, *places])), levels=levels, where=builder.where,
+            measures=list(dict.fromkeys([*measures, *places, *skipped])), levels=levels, where=builder.where,
             define=builder.define, limit=limit, order=order, time_zone=self._choose_zone(builder),
             having=having, unavailable=self._unavailable,
         )  # fmt: skip

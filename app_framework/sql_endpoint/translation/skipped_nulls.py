@@ -10,30 +10,35 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from app_framework._internal.worklist import Worklist
-from app_framework.sql_endpoint.syntax.syntax_tree import Node, children, integer_of, nodes
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, children, integer_of, name_of, nodes
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead
 from app_framework.sql_endpoint.translation.merging import query_behind, table_of
-from app_framework.sql_endpoint.typing.calls import AGGREGATE
+from app_framework.sql_endpoint.typing.calls import AGGREGATE, list_operands
 
-_Column = tuple[str, ...]  # the alias of a table, and the name of the column
+_Column = tuple[str, ...]  # the alias of a table, and the name of the column unless the whole row is read
+_Use = tuple[_Column, bool]  # a column, and whether it is multiplied or divided with another one
 _CONDITIONS = ("where_clause", "having", "qualify", "condition")
+_MAKING_ROWS = ("EXPRESSION_LIST", "TABLE_FUNCTION")
 _NULL_TESTS = ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL")
+_SCALING = ("*", "/", "//")
 
 
 def note_skipped_measures(root: Node, selects: Sequence[tuple[Node, CubeRead]], named: Mapping[str, Node]) -> None:
-    """Set `skipped` in the reads of a translated statement, each of which is given with its `SELECT`."""
+    """Add to `skipped` and `factors` in the reads of a translated statement. Each read is given with its `SELECT`."""
     if not any(read.cube.is_derived(one.measure) for _, read in selects for one in read.measures):
         return
     parts = [*nodes([root, *(_list_cube_parts(read) for _, read in selects)])]
     values = _find_column_values(parts, named)
-    left = Worklist(_list_passed_columns(value for part in parts for value in _list_skipping(part)))
-    skipped = set[_Column]()
-    for column in left:
-        skipped.add(column)
-        left.add(_list_passed_columns(values.get(column, ())))
+    left = Worklist(_list_uses(value for part in parts for value in _list_skipping(part, named)))
+    uses = set[_Use]()
+    for column, is_factor in left:
+        uses.add((column, is_factor))
+        left.add(_list_uses(values.get(column, ()), is_factor=is_factor))
+    skipped = {column for column, _ in uses}
     for select, read in selects:
-        derived = (one.column for one in read.measures if read.cube.is_derived(one.measure))
-        read.skipped = [name for name in derived if (select["from_table"]["alias"], name) in skipped]
+        columns = [(select["from_table"]["alias"], one.column) for one in read.measures]
+        read.skipped |= {column[-1] for column in columns if column in skipped}
+        read.factors |= {column[-1] for column in columns if (column, True) in uses}
 
 
 def _list_cube_parts(read: CubeRead) -> list[Node | None]:
@@ -50,6 +55,7 @@ def _find_column_values(parts: Sequence[Node], named: Mapping[str, Node]) -> Map
             for items in _list_select_lists(query):
                 for name, item in zip(source["column_name_alias"], items, strict=False):
                     values[source["alias"], name].append(item)
+                    values[source["alias"],].append(item)
     return values
 
 
@@ -61,27 +67,42 @@ def _list_select_lists(query: Node) -> Iterator[Sequence[Node]]:
             yield from _list_select_lists(part)
 
 
-def _list_skipping(node: Node) -> Iterator[Node]:
-    """Yield the expressions by which a node combines, chooses or groups rows."""
-    if node.get(AGGREGATE) or node.get("class") == "WINDOW":
+def _list_skipping(node: Node, named: Mapping[str, Node]) -> Iterator[Node]:
+    """Yield the expressions by which a node combines, chooses, groups or makes rows."""
+    if node.get(AGGREGATE) or node.get("class") == "WINDOW" or node.get("type") in _MAKING_ROWS:
+        yield node
+    if node.get("setop_type") in ("EXCEPT", "INTERSECT"):
         yield node
     yield from (node[key] for key in _CONDITIONS if node.get(key))
     yield from node.get("group_expressions", ())
-    modifiers = node.get("modifiers", ())
-    if any(modifier["type"] == "LIMIT_MODIFIER" or modifier.get("distinct_on_targets") for modifier in modifiers):
-        for term in (order["expression"] for modifier in modifiers for order in modifier.get("orders", ())):
-            place = integer_of(term)
-            yield from [term] if place is None else (items[place - 1] for items in _list_select_lists(node))
+    if any(one["type"] == "LIMIT_MODIFIER" or one.get("distinct_on_targets") for one in node.get("modifiers", ())):
+        yield from _list_sort_keys(node, named)
 
 
-def _list_passed_columns(expressions: Iterable[Node]) -> Iterator[_Column]:
+def _list_sort_keys(query: Node, named: Mapping[str, Node]) -> Iterator[Node]:
+    """Yield the expressions that sort a query. Tools put their `LIMIT` around a sorted statement."""
+    terms = [order["expression"] for modifier in query["modifiers"] for order in modifier.get("orders", ())]
+    for term in terms:
+        place = integer_of(term)
+        yield from [term] if place is None else (items[place - 1] for items in _list_select_lists(query))
+    if not terms and "from_table" in query and (inner := query_behind(query["from_table"], named)):
+        yield from _list_sort_keys(inner, named)
+
+
+def _list_uses(expressions: Iterable[Node], *, is_factor: bool = False) -> Iterator[_Use]:
     """Yield the columns of some expressions, except where `coalesce` or `IS NULL` says what their null means."""
     for node in expressions:
         if table_of(node):
-            yield tuple(node["column_names"])
+            yield tuple(node["column_names"]), is_factor
         elif node.get("type") == "OPERATOR_COALESCE":
-            yield from _list_passed_columns(node["children"][-1:])
+            yield from _list_uses(node["children"][-1:], is_factor=is_factor)
         elif "cte_map" in node:
-            yield from _list_passed_columns(item for items in _list_select_lists(node) for item in items)
+            yield from _list_uses((item for items in _list_select_lists(node) for item in items), is_factor=is_factor)
         elif node.get("type") not in _NULL_TESTS:
-            yield from _list_passed_columns(children(node))
+            yield from _list_uses(children(node), is_factor=is_factor or _scales_column(node))
+
+
+def _scales_column(node: Node) -> bool:
+    """Return whether a node multiplies or divides two columns."""
+    is_scaling = node.get("class") == "FUNCTION" and name_of(node)[-1] in _SCALING
+    return is_scaling and all(any(map(table_of, nodes(operand))) for operand in list_operands(node))
