@@ -90,6 +90,18 @@ def test_amounts_are_converted_per_currency_and_day_and_then_added_up(still: Dat
     ]
 
 
+def test_a_balance_without_a_rate_is_shown_as_null_on_a_day_without_rows(still):
+    further = {
+        "balance": {"cumulative": "amount", "level": "day"},
+        "fixed": {"lookup": "rates.rate", "by": {"currency": "from"}, "where": {"to": "EUR", "date": "2025-01-01"}},
+        "of_own_rows": {"formula": "amount / balance * fixed"},
+    }
+    cube = build_converting(still, {"formula": "balance * fixed"}, **further)
+    where = {"day": "2025-01-02", "currency": ["CHF", "USD"]}
+    assert cube.query_sync(CubeQuery(["total"], ["currency"], where=where)).rows == [("CHF", None), ("USD", 27)]
+    assert [row[0] for row in cube.query_sync(CubeQuery(["of_own_rows"], ["currency"], where=where)).rows] == ["USD"]
+
+
 def build_converting(database: Database, total: Mapping[str, Any], **further: object) -> Cube:
     """Return a cube whose measure `total` is built on formulas that do not expect a missing rate."""
     measures = {
