@@ -102,6 +102,17 @@ def test_a_balance_without_a_rate_is_shown_as_null_on_a_day_without_rows(still):
     assert [row[0] for row in cube.query_sync(CubeQuery(["of_own_rows"], ["currency"], where=where)).rows] == ["USD"]
 
 
+def test_a_sum_does_not_skip_the_amounts_that_need_a_missing_parameter(still):
+    further = {
+        "factor": {"lookup": "rates.rate", "where": {"from": "GBP", "to": "EUR", "date": "2025-01-01"}},
+        "capped": {"formula": "case when amount > 10 then amount * factor else amount end"},
+    }
+    cube = build_converting(still, {"per": ["currency"], "aggregate": "sum", "of": "capped"}, **further)
+    with pytest.raises(QueryError, match=r"factor is null\. Add the row to table rates"):
+        cube.query_sync(CubeQuery(["total"]))
+    assert cube.query_sync(CubeQuery(["total"], where={"shop": "b"})).rows == [(12,)]
+
+
 def build_converting(database: Database, total: Mapping[str, Any], **further: object) -> Cube:
     """Return a cube whose measure `total` is built on formulas that do not expect a missing rate."""
     measures = {

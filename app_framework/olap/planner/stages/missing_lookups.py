@@ -143,7 +143,7 @@ class LookupCheck:
             if column.name != lookup.latest or level.type.family not in TIMES
         }
         showing = [one for one in groupings if needed <= {key.level.full_name for _, key in cuboid.shown(one)}]
-        if not showing or not any(lookup.by for lookup in lookups):
+        if not showing or not lookups:
             return
         keys = {key.level.full_name: key for key in cuboid.keys}
         read = dict.fromkeys(level.full_name for lookup in lookups for level, _ in lookup.by)
