@@ -50,7 +50,10 @@ def diagnose(
     for position, measure in enumerate(plan.computed):
         if (failed := _find_failure(cursor, plan.only(measure), aggregating)) is not None:
             return MeasureOverflowError(measure.name, _name_field(plan.result, position), failed.reason)
-    return _hide_values(error, plan)
+    error = _hide_values(error, plan)
+    if error.reason.startswith(NO_ROW):  # a query cube has gathered the cells only for all measures together
+        return QueryError.of([QueryProblem(INVALID_QUERY, "measures", error.reason)])
+    return error
 
 
 def _name_field(result: QueryPlan, position: int) -> str:

@@ -92,3 +92,21 @@ def test_cubes_are_marked_while_their_table_cannot_follow_its_source(distributio
     distribution.heal()
     distribution.advance(20)
     assert reasons() == [[], []]
+
+
+@pytest.mark.slow
+def test_a_missing_rate_beside_other_measures_is_an_error_of_the_query(distribution):
+    amounts = {"columns": {"item": "varchar", "amount": "int"}}
+    rates = {"columns": {"item": "varchar", "rate": "int"}, "key": ["item"]}
+    parts = {name: {"base": name, "measures": {f"{name}_sum": {"sum": "amount"}}} for name in ("sales", "costs")}
+    measures = {"rate": {"lookup": "rates.rate", "by": {"item": "item"}}, "euros": {"formula": "sales_sum * rate"}}
+    settings = {
+        "database": {"tables": {"sales": amounts, "costs": amounts, "rates": rates}},
+        "schemas": {"S": {"cubes": {"both": {"dimensions": {"Item": ["item"]}, "parts": parts, "measures": measures}}}},
+    }
+    (node,) = distribution.cluster(Application("shop"), nodes={"a": settings})
+    node.client.post("/database/tables/sales/rows", json={"item": "tea", "amount": 3}).raise_for_status()
+    query = {"measures": ["sales_sum", "rate", "euros"], "levels": ["item"], "having": {"euros": {"from": 1}}}
+    distribution.until(lambda: node.client.post("/cubes/both/query", json=query).status_code not in (200, 503))
+    refused = node.client.post("/cubes/both/query", json=query)
+    assert (refused.status_code, "rate is null for item tea" in refused.text) == (400, True)
