@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from app_framework._internal.worklist import Worklist
-from app_framework.sql_endpoint.syntax.syntax_tree import Node, children, integer_of, name_of, nodes
+from app_framework.sql_endpoint.syntax.syntax_tree import Node, children, integer_of, is_null, name_of, nodes
 from app_framework.sql_endpoint.translation.cube_reads import CubeRead
 from app_framework.sql_endpoint.translation.merging import query_behind, table_of
 from app_framework.sql_endpoint.typing.calls import AGGREGATE, list_operands
@@ -95,7 +95,8 @@ def _list_uses(expressions: Iterable[Node], *, is_factor: bool = False) -> Itera
         if table_of(node):
             yield tuple(node["column_names"]), is_factor
         elif node.get("type") == "OPERATOR_COALESCE":
-            yield from _list_uses(node["children"][-1:], is_factor=is_factor)
+            values = [child for child in node["children"] if not is_null(child)]
+            yield from _list_uses(values[-1:], is_factor=is_factor)
         elif "cte_map" in node:
             yield from _list_uses((item for items in _list_select_lists(node) for item in items), is_factor=is_factor)
         elif node.get("type") not in _NULL_TESTS:

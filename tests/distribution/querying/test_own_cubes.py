@@ -94,7 +94,7 @@ def test_cubes_are_marked_while_their_table_cannot_follow_its_source(distributio
     assert reasons() == [[], []]
 
 
-@pytest.mark.slow
+@pytest.mark.promise
 def test_a_missing_rate_beside_other_measures_is_an_error_of_the_query(distribution):
     amounts = {"columns": {"item": "varchar", "amount": "int"}}
     rates = {"columns": {"item": "varchar", "rate": "int"}, "key": ["item"]}

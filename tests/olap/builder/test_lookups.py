@@ -110,6 +110,8 @@ def test_a_sum_does_not_skip_the_amounts_that_need_a_missing_parameter(still):
     cube = build_converting(still, {"per": ["currency"], "aggregate": "sum", "of": "capped"}, **further)
     with pytest.raises(QueryError, match=r"factor is null\. Add the row to table rates"):
         cube.query_sync(CubeQuery(["total"]))
+    with pytest.raises(QueryError, match="factor is null"):
+        cube.query_sync(CubeQuery(["amount"], ["currency"], having={"capped": {"from": 1}}))
     assert cube.query_sync(CubeQuery(["total"], where={"shop": "b"})).rows == [(12,)]
 
 

@@ -33,6 +33,7 @@ RATES = "(SELECT currency, MEASURE(rate) AS r FROM sales GROUP BY 1) AS rates"
 # With their rows after the rate of CHF has been added.
 SKIPPING = {
     f"SELECT sum(v) FROM {CELLS}": [(250,)],
+    f"SELECT sum(coalesce(v, NULL)) FROM {CELLS}": [(250,)],
     f"SELECT max(w) FROM (SELECT round(v / 2) AS w FROM {CELLS}) AS halves": [(100,)],
     f"WITH a(c, x) AS ({BY_CURRENCY}), b AS (SELECT * FROM a) SELECT coalesce(sum(x), 0) FROM b": [(250,)],
     f"SELECT sum(x) FROM (SELECT 1 AS x UNION ALL SELECT v FROM {CELLS}) AS united": [(251,)],
