@@ -50,6 +50,7 @@ def test_these_libraries_have_upper_bounds() -> None:
     assert set(PRIVATE_NAMES) - capped == {"asyncpg"}  # which no starter installs
 
 
+@pytest.mark.slow
 def test_few_uses_of_private_members_are_exempt_from_the_linter() -> None:
     options = ["--select=SLF001", "--ignore-noqa", "--config=lint.per-file-ignores={}", "--output-format=json"]
     command = [sys.executable, "-m", "ruff", "check", "--exit-zero", "--no-cache", *options, PACKAGE]
@@ -58,6 +59,7 @@ def test_few_uses_of_private_members_are_exempt_from_the_linter() -> None:
     assert 0 < len(uses) <= EXEMPTIONS_MAX
 
 
+@pytest.mark.slow
 def test_no_module_imports_a_private_name_of_another() -> None:
     """The rule of ruff for this is a preview, and overlooks imports within one package."""
     imports = re.compile(rf"^ *from {PACKAGE}\S* import (\([^)]*\)|.*)", re.MULTILINE)

@@ -48,6 +48,7 @@ def call(command: str, node, *arguments):
     return CliRunner().invoke(program, [command, *map(str, arguments), "--url", node.addresses["http"]])
 
 
+@pytest.mark.slow
 def test_full_and_incremental_backups_are_checked_and_restored(tmp_path):
     old, new = Journals({"day book": "abc", "Überträge": "", "drafts": "x"}), Journals({"drafts": "kept"})
     (tmp_path / "photos" / "2026").mkdir(parents=True)

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from app_framework.boot.graph import import_changes
 from app_framework.testing import ContextRunner
 
 HEADER = "from app_framework import *\n"
@@ -49,6 +50,8 @@ def open_project(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proj
     """Yield an empty project for a fixture, and forget its modules afterwards."""
     monkeypatch.chdir(folder)
     monkeypatch.syspath_prepend(folder)
+    # A scan looks for routers in every module that is no library, and the hundreds of this suite are not the project's.
+    monkeypatch.setattr(import_changes, "_LIBRARIES", (*import_changes._LIBRARIES, str(Path(__file__).parents[1])))
     yield Project(folder)
     own = {path.stem for path in folder.iterdir()} - {"tests"}
     for name in [name for name in sys.modules if name.partition(".")[0] in own]:

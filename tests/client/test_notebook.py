@@ -93,6 +93,7 @@ def test_only_sums_and_counts_are_stacked(sales: Cube, monkeypatch: pytest.Monke
     assert ["so it is not stacked" in figure.to_json() for figure in figures] == [False, True, True]
 
 
+@pytest.mark.slow
 def test_a_chart_says_what_its_query_leaves_out(sales: Cube) -> None:
     figure = sales.query("amount", "item", where={"channel": ["web", None]}, order="-amount", limit=2).plot()
     note = "The query keeps only 2 rows. Others are not shown."

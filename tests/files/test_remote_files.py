@@ -34,6 +34,7 @@ def web(files: Path) -> Iterator[str]:
         yield address
 
 
+@pytest.mark.slow
 def test_a_file_of_a_web_server_is_loaded_and_loaded_again_when_it_has_changed(
     web: str, files: Path, tmp_path: Path
 ) -> None:

@@ -46,6 +46,7 @@ def load(
         }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["csv", "json", "parquet"])
 def test_case_spaces_and_underscores_split_no_column(tmp_path: Path, suffix: str) -> None:
     for number, name in enumerate(["Net Amount", "net_amount", "NetAmount", "Net  Amount "]):

@@ -14,6 +14,7 @@ NAMES = ["Ann", "Ben", "Cleo", "Dan", "Eve"]
 SALES = {"employee_id": [1, 2, 3, 4, 5] * 4, "amount": [10.5] * 19 + [20.5]}
 
 
+@pytest.mark.slow
 def test_employees_with_a_manager_are_a_tree_that_can_be_queried(infer: Infer, tmp_path: Path) -> None:
     employees = {"id": range(1, 6), "name": NAMES, "grade": [1, 1, 2, 2, 3], "ReportsTo": [0, 1, 1, 3, 4]}
     application = infer(sales=SALES, employees=employees)

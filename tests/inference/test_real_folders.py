@@ -107,6 +107,7 @@ def test_all_sheets_can_be_one_table(tmp_path: Path) -> None:
     assert loaded(tables) == {"a": [(0, "Ulm", "May"), (1, "Ulm", "June")]}
 
 
+@pytest.mark.slow
 def test_objects_and_texts_are_converted_only_for_tables_that_ask_for_it(tmp_path: Path) -> None:
     rows = [
         {"": 0, "user_id": 7, "user": {"id": 8, "address": {"city": "Ulm"}}, "total": "12.50", "zip": "01067"},

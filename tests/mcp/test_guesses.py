@@ -130,6 +130,7 @@ def test_a_range_without_members_has_a_note(node: ApplicationContext) -> None:
     assert "no member in this range. Its members are 2013." in found["structuredContent"]["notes"][0]
 
 
+@pytest.mark.slow
 def test_the_periods_of_a_change_must_exist(node: ApplicationContext) -> None:
     months = {"from": {"month": 1}, "to": {"month": 4}}
     result = ask(node, "explain_change", BOARD, cube="flights", measure="flights", **months)

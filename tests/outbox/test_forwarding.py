@@ -38,6 +38,7 @@ def test_a_service_that_was_away_gets_each_event_once_over_a_bad_network(address
     check_invoices(address, address)
 
 
+@pytest.mark.slow
 def test_a_stream_brings_events_of_other_programs_and_no_own_one_twice(sqlite: str, jetstream: JetStream) -> None:
     runner = make_runner(sqlite, Invoices).properties(jetstream.settings)
     assert "stream not found" in runner.properties({"messaging.streams": ["OTHER"]}).fails().description

@@ -267,6 +267,7 @@ def test_a_load_that_a_plain_queue_serves_in_time_is_served(seeds: range) -> Non
     assert len(seeds) / 5 <= served < len(seeds), "the loads are too easy or too hard to prove anything"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reserve", [0, 1, 3])
 def test_the_order_and_the_maximum_hold_with_listeners_and_any_reserve(reserve: int) -> None:
     for seed in range(10):

@@ -91,6 +91,7 @@ def test_the_weeks_of_a_quarter_meet_weeks(js: Evaluate, cube: str, rows: str) -
     assert "13 weeks earlier: 2024-10-02 to 2024-12-30" in table["notes"]
 
 
+@pytest.mark.slow
 def test_the_key_figure_of_a_quarter_meets_a_quarter(js: Evaluate) -> None:
     figure = js(FIGURE, cube="sales", period={"range": "last quarter", "compare": "previous"})
     assert (figure["grain"], figure["change"]["before"], figure["earlierValues"]) == ("week", 9_200, figure["values"])

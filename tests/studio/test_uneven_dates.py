@@ -53,6 +53,7 @@ def compare_months(js, **more):
     return compare(js, "sales", "month", None, **more)
 
 
+@pytest.mark.slow
 def test_a_row_after_today_leaves_other_periods_alone_and_is_named_in_its_own(tmp_path):
     with run_shop(tmp_path, [*UNTIL_TODAY, date(2014, 8, 10)]) as js:
         assert read_figure(js, "this month") == [2, 2, "Today is not over"]

@@ -64,6 +64,7 @@ def client(node: ApplicationContext) -> Iterator[httpx.Client]:
         yield client
 
 
+@pytest.mark.slow
 def test_every_route_that_serves_get_serves_head(node: ApplicationContext, client: httpx.Client) -> None:
     """Pages, files, data and problems: the same status and headers; the connection goes on."""
     patterns = {route.pattern for route in node[WebApp].mappings if "GET" in (route.methods or ("GET",))}

@@ -61,6 +61,7 @@ def only(findings: Iterable[Finding]) -> Finding:
     return found
 
 
+@pytest.mark.slow
 def test_the_doctor_has_a_line_for_each_check(af: Af, folder: Path, golden: GoldenFiles) -> None:
     (folder / "application.yml").write_text("server: {port: 0}\n")
     done = af("doctor")

@@ -107,6 +107,7 @@ def test_a_project_with_a_relational_database_requires_the_starters_that_are_mis
         assert [each.partition("]")[0] for each in written.requires or ()] == [f"app-framework[{name}"]
 
 
+@pytest.mark.slow
 def test_with_only_http_the_project_has_no_cube(af: Af, folder: Path) -> None:
     done = af("new", "hello")
     assert (done.exit_code, "will not run yet" in done.stderr) == (0, False)

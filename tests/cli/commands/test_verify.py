@@ -61,6 +61,7 @@ def test_running_out_of_time_is_not_a_difference(af: Af, url: str, monkeypatch: 
     assert (done.exit_code, done.stdout) == (2, "sales: not verified, because the time ran out.\n")
 
 
+@pytest.mark.slow
 def test_a_failure_of_one_cube_is_reported_and_the_others_are_verified(
     af: Af, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -97,6 +98,7 @@ def test_a_wrong_time_is_refused(af: Af, url: str) -> None:
     assert "'soon' is not a time such as 60s or 5m." in done.stderr
 
 
+@pytest.mark.slow
 def test_a_number_is_proved_by_two_files(af: Af, url: str) -> None:
     """DuckDB runs the statement in their folder."""
     asked = ["query", "sales", "--url", url, "--by", "city", "--measure", "amount", "--prove"]

@@ -92,6 +92,7 @@ def test_a_lost_row_is_settled_by_adding_and_deleting_it(database: Database) -> 
     assert rows(database, table="log") == []
 
 
+@pytest.mark.slow
 def test_the_refusal_names_the_steps_that_settle_a_row_which_master_has_replaced_by_an_equal_one(database):
     delete = Delete("log", Condition("n = 1"))
     insert = Insert("log", [{"n": 1}])
@@ -198,6 +199,7 @@ def test_rows_of_an_undeclared_table_refuse_the_approval_and_stay(tmp_path: Path
         assert (rows(database), rows(database, table="log")) == ([("tea", 5)], [(7,)])
 
 
+@pytest.mark.slow
 def test_a_row_that_release_0_8_has_loaded_from_a_snapshot_is_refused_until_it_is_settled(database: Database) -> None:
     put(database, "plan", "tea", 5)
 

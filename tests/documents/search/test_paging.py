@@ -77,6 +77,7 @@ def encode(content: object) -> str:
     return base64.urlsafe_b64encode(json.dumps(content).encode()).decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", sample(1, range(10)))
 @pytest.mark.parametrize(
     "query", [*({"search": search} for search in SEARCHES), {"search": "late", "order": ["-Text"]}, {"order": ["Text"]}]

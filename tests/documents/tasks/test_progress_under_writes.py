@@ -90,6 +90,7 @@ def test_documents_that_change_all_the_time_take_turns(worker: Worker) -> None:
     assert worker.ids == set(couriers)
 
 
+@pytest.mark.slow
 def test_a_long_backlog_under_writes_repeats_no_version(worker: Worker) -> None:
     choose = random.Random(0)
     orders = name("orders", 400)

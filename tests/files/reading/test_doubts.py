@@ -24,6 +24,7 @@ from app_framework.testing.cubes.yaml_models import read_yaml
 
 Rows = Sequence[Sequence[object]]
 FORMATS = ["csv", *(pytest.param(name, marks=pytest.mark.slow) for name in ("json", "parquet", "xlsx"))]
+PROMISED_FORMATS = [pytest.param("csv", marks=pytest.mark.promise), *FORMATS[1:]]
 HEADER = ("shop", "amount")
 REPORT = "shop,amount|Kiel,10|Ulm,20|Hof,2|Gera,7"
 _ADVICE = re.compile(r"`[a-z-]+: [^`]+`(?: and `[a-z-]+: [^`]+`)*")
@@ -91,8 +92,7 @@ def follow_advice(cause: str, settings: Mapping[str, Any] = {}, **cube: Any) -> 
     return [ask({**settings, **yaml.safe_load("\n".join(text.split("`")[1::2]))}, **cube) for text in alternatives]
 
 
-@pytest.mark.promise
-@pytest.mark.parametrize("written", FORMATS)
+@pytest.mark.parametrize("written", PROMISED_FORMATS)
 def test_a_file_that_lacks_the_column_of_a_measure_is_refused(written: str) -> None:
     write(f"a.{written}", [HEADER, ("North", 3)])
     write(f"b.{written}", [("shop", "net"), ("North", 300)])
@@ -127,8 +127,7 @@ def test_a_parquet_file_without_rows_may_lack_columns() -> None:
     assert ask() == 3
 
 
-@pytest.mark.promise
-@pytest.mark.parametrize("written", FORMATS)
+@pytest.mark.parametrize("written", PROMISED_FORMATS)
 def test_files_with_the_same_rows_are_refused(written: str) -> None:
     write(f"a (1).{written}", [HEADER, ("North", 3), ("South", 4.5)])
     write(f"a.{written}", [HEADER[::-1], (4.5, "South"), (3, "North")])

@@ -106,6 +106,7 @@ def test_each_file_is_read_in_its_own_notation(seed: int, caplog: pytest.LogCapt
     assert caplog.text.count("column") == caplog.text.count("'day': it is written with the") == disagree
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second", "expected"),
     [
@@ -165,6 +166,7 @@ def test_a_setting_wins_over_the_notation_of_a_file(
         load("x", {"x": kind}, convert_texts=is_lenient, **setting)
 
 
+@pytest.mark.slow
 def test_a_misfit_is_reported_instead_of_the_values_of_another_notation() -> None:
     write(a="id,x|1,1.5", b="id;x|2;2,5", c="id,x|3,3.5|4,many")
     with pytest.raises(ModelError, match=r"c\.csv, line 3, column 'x'") as refused:
@@ -204,6 +206,7 @@ def test_a_parquet_file_with_another_type_is_named(caplog: pytest.LogCaptureFixt
         load("x", {"x": "date"}, parquet="*.parquet")
 
 
+@pytest.mark.slow
 def test_a_column_may_have_several_previous_names() -> None:
     write(a="id,net|1,10", b="id,amount|2,20", c="id,Sum|3,30")
     with pytest.raises(ModelError, match=r"`columns: \{net: \{renamed-from: \[amount, Sum\]\}\}`"):
@@ -223,6 +226,7 @@ def test_a_declared_source_does_not_merge_spellings() -> None:
     assert load("net_amount", allow_missing_columns=True) == [None, 20]
 
 
+@pytest.mark.slow
 def test_trim_applies_before_where_and_loads_a_stored_table_again() -> None:
     write(a="id,name,note|1, Ada , x|2,Ada,x|3,Bo ,x")
     stored = {"path": "t.duckdb", "reload": "if-changed", "where": "who <> 'Bo'"}

@@ -219,6 +219,7 @@ def test_only_master_exists(send):
     assert send("/cubes/sales/members?level=date&branch=plan", user="west").status_code == 403
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cube", KINDS)
 def test_the_time_zone_of_a_viewer_is_the_default(send, cube):
     query = {"measures": ["revenue"], "levels": ["date"], "having": {"revenue": {"above": 0}}}

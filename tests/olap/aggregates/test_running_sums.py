@@ -148,6 +148,7 @@ def test_rounding_errors_do_not_add_up():
         assert found == [fsum([1.0, *[1e-16] * 40])]
 
 
+@pytest.mark.slow
 def test_an_older_version_and_a_branch_get_their_own_sums():
     with open_desks(make_trade(0, [1.0]), make_trade(1, [2.0])) as desks:
         desks.put(make_trade(0, [4.0]))
@@ -159,6 +160,7 @@ def test_an_older_version_and_a_branch_get_their_own_sums():
             assert [desks.read(), desks.read(version=older), desks.read(branch="what-if")] == [[10.0], [6.0], [26.0]]
 
 
+@pytest.mark.slow
 def test_a_new_rate_applies_to_all_trades_and_leaves_other_sums_running():
     with open_desks(make_trade(0, [1.0]), make_trade(1, [2.0])) as desks:
         desks.put(make_trade(0, [4.0]))

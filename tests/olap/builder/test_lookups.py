@@ -208,6 +208,7 @@ def test_a_missing_rate_is_refused_whatever_types_the_files_have(tmp_path: Path)
         assert tester.query(["total"], define=define, where={"currency": "EUR"}).rows == [(1.8,)]
 
 
+@pytest.mark.slow
 def test_a_missing_rate_refuses_nothing_that_shows_or_expects_it(database: Database) -> None:
     per = {"per": ["currency", "day"], "aggregate": "sum"}
     for measure, value in (
@@ -234,6 +235,7 @@ def test_a_balance_with_a_lookup_has_the_value_of_its_last_day(still: Database, 
     assert build_converting(still, {"opening": of, "level": "day"}).query_sync(by_day).column("total") == [None, first]
 
 
+@pytest.mark.slow
 def test_the_search_for_the_last_day_neither_fails_at_a_missing_rate_nor_skips_it(database: Database) -> None:
     in_eur = {"per": ["currency", "day"], "aggregate": "sum", "of": "plain"}
     running = build_converting(database, {"cumulative": "sum", "level": "day", "aggregate": "sum"}, sum=in_eur)

@@ -198,6 +198,7 @@ def test_too_many_members_are_refused(complete: list[str]) -> None:
         assert found == {"all-members": "it would show more than 1,000,000 combinations of members; filter them."}
 
 
+@pytest.mark.slow
 def test_a_query_cube_answers_them_like_one_cube(distribution: DistributionTestHelper) -> None:
     for shop in ("N", "S"):
         part = {"sales": [row for row in ROWS if row["shop"] == shop]}
@@ -294,6 +295,7 @@ def test_a_time_that_python_has_only_in_utc_is_shown_in_utc() -> None:
         assert asyncio.run(cube.query_arrow(query)).rows == [(last, last)]
 
 
+@pytest.mark.slow
 def test_rows_in_a_time_zone_have_the_same_csv_notation_as_cells() -> None:
     with Database.open(tables=[Table("calls", columns=CLOCK["columns"]["calls"])]) as database:
         database.commit([Insert("calls", [{"ts": "2024-01-31T23:59:59Z", "shop": "N", "v": 1}])])

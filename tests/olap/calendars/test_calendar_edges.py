@@ -116,6 +116,7 @@ def test_a_time_is_refused_along_periods_that_are_not_all_months(table: list[Any
         cube.query(["a_year_ago"], define=BY_TIME)
 
 
+@pytest.mark.slow
 def test_a_table_of_periods_moves_by_quarters() -> None:
     levels = {"year": "days.y", "quarter": "(days.m + 2) // 3", "month": "days.m"}
     define = {"x": {"date_shift": "v", "level": "month", "by": {"quarter": 1}}}
@@ -259,6 +260,7 @@ def test_a_shift_reads_the_dates_of_the_earlier_month_also_in_totals_of_dates(da
     assert [row[1:] for row in answer.rows[-2:]] == [(date(2025, 1, 28), 28), (date(2025, 1, 31), 496)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("of", "mean"), [("stock", 9.75), ("n", 1)])
 def test_all_members_change_no_mean_of_days(daily: CubeTester, of: str, mean: float) -> None:
     where, define = (

@@ -179,6 +179,7 @@ def test_a_window_of_time_along_months_has_the_same_months_in_every_spelling(sal
 FISCAL: dict[str, object] = {"year": "days.fiscal", "month": "days.name", "date": "days.d"}
 
 
+@pytest.mark.slow
 def test_a_window_of_time_runs_along_the_names_of_fiscal_months() -> None:
     measures = {
         **MEASURES,

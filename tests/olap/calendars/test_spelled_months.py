@@ -106,6 +106,7 @@ def describe_query(shape, path):
     }[shape]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("month", ["strftime(day, '%Y-%m')", "last_day(day)"])
 def test_windows_and_shifts_count_the_months_below_a_year(month):
     with open_cube({"year": "year(day)", "month": month}) as tester:
@@ -187,6 +188,7 @@ def test_years_read_the_months_of_the_year_before(month):
             assert read_by_amount(tester, earlier, ["year"]) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("finest", "way"), [("day", "month"), (NAMES["text"], "year")], ids=["dates", "months"])
 def test_an_opening_balance_does_not_include_its_own_cell(finest, way):
     upper = {"year": "year(day)"} | ({"month": "month(day)"} if way == "month" else {})
@@ -213,6 +215,7 @@ def test_a_shift_by_a_fraction_of_a_month_is_refused_without_the_date():
             prove(tester.cube, query, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("below", [{}, {"date": "day"}], ids=["monthly", "daily"])
 def test_all_members_lists_a_filtered_fiscal_year_to_its_end(below):
     with open_cube({"year": FISCAL_YEAR, "month": "month(day + INTERVAL 9 MONTH)"} | below) as tester:

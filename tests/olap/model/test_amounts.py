@@ -160,6 +160,7 @@ WAYS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("value", "way"), sample_combinations([0.00001, 1e300], WAYS))
 def test_a_value_that_is_no_amount_widens_the_column(
     ledger: CubeTester, tmp_path: Path, way: str, value: float

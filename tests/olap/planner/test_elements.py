@@ -108,6 +108,7 @@ def test_a_wrong_declaration_is_refused(dimension, reason):
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "walk", [{"cumulative": "x", "level": "desk"}, {"closing": "x", "level": "desk", "per": ["book"]}]
 )

@@ -51,6 +51,7 @@ def poll(context: ApplicationContext) -> None:
     refresh_tables_sync(context[Database], ["orders"], 60)
 
 
+@pytest.mark.slow
 def test_only_new_lines_are_parsed(source: Source, parsed: list[int]) -> None:
     source.run(ORDERS)
     with polling(source, "select * from orders order by random()") as context:
@@ -138,6 +139,7 @@ def test_rows_that_the_table_has_lost_come_back(source: Source) -> None:
         assert source.is_copied(context)
 
 
+@pytest.mark.slow
 def test_another_notation_of_equal_values_commits_nothing(source: Source, parsed: list[int]) -> None:
     source.run(ORDERS, "ALTER TABLE orders ALTER amount TYPE numeric")
     with polling(source, columns={"amount": "decimal(9,2)"}) as context:
@@ -147,6 +149,7 @@ def test_another_notation_of_equal_values_commits_nothing(source: Source, parsed
         assert (context[Database].version, parsed) == (version, [50, 50])
 
 
+@pytest.mark.slow
 def test_equal_lines_of_another_type_are_parsed_again(source: Source) -> None:
     source.run("CREATE TABLE orders AS SELECT 1 AS id, 0.1::float8 AS amount")
     with polling(source) as context:

@@ -141,6 +141,7 @@ def test_an_error_after_the_first_rows_keeps_its_state(connection: psycopg.Conne
         connection.execute(late.format("i::smallint"))
 
 
+@pytest.mark.slow
 def test_parameters_count_wherever_they_are_used(connection: psycopg.Connection[Any], http: httpx.Client) -> None:
     with pytest.raises(errors.ProgramLimitExceeded, match="The parameters have 1,000,001 bytes"):
         connection.execute("SELECT %s", ["x" * 1_000_001])

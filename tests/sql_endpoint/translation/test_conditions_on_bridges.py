@@ -85,6 +85,7 @@ def compare(client, oracle, cube, condition):
         assert response.json().get("rows") == [list(row) for row in oracle.sql(joined).fetchall()], statement
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("condition", ["tag <> 'vip' AND tag <> 'sso'", "tag LIKE 'v%' AND tag <> 'vip'"])
 def test_two_conditions_keep_the_members_that_meet_both(client, oracle, condition):
     compare(client, oracle, "billing", condition)

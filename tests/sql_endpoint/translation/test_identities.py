@@ -23,6 +23,7 @@ def comparison() -> Iterator[Comparison]:
         yield found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", STATEMENTS, ids=lambda text: text[:60])
 def test_the_result_is_that_of_postgres(comparison: Comparison, text: str) -> None:
     outcome = comparison.compare(Statement(sql(text), "Europe/Vienna"))
