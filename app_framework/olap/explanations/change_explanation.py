@@ -20,6 +20,7 @@ from app_framework._internal.result_warnings import write_warnings
 from app_framework.olap.cellset import CellSet
 from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
 from app_framework.olap.explanations.compared_times import list_compared_times, list_source_levels
+from app_framework.olap.explanations.missing_values import AMOUNT_KINDS, counts_as_zero
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.additivity import Additivity
@@ -216,7 +217,23 @@ class _Explainer:
         self._totals = cells.rows[0][0], cells.rows[0][1]
         if self._reads_other_times or cells.hints:
             await self._compare_with_queries()
+        for place, total, rows in zip(("from", "to"), self._totals, cells.rows[0][2:], strict=True):
+            if total is None:
+                self._check_null(place, f"in the period `{place}`", has_rows=bool(rows))
         return self._totals
+
+    def _check_null(self, place: str, circumstance: str, *, has_rows: bool = False) -> None:
+        """Refuse to subtract a null that means "unknown", such as the mean of no rows."""
+        if self._model is None:
+            is_zero = self._described["kind"] in AMOUNT_KINDS or read_exceptions(self._described) is not None
+        else:
+            is_zero = counts_as_zero(self._model, self._measure, has_rows=has_rows)
+        if not is_zero:
+            text = (
+                f"measure {self._change_query.measure!r} has no value {circumstance}, so there is no difference."
+                " If no value means 0, say so in a formula with `coalesce`."
+            )
+            raise QueryError.of([QueryProblem(INVALID_QUERY, place, text)])
 
     async def _compare_with_queries(self) -> None:
         """Take the hints of a plain query for each period, which have the user's names of measures.
@@ -387,6 +404,8 @@ class _Explainer:
                 for number, members in enumerate(groups[first : first + at_once])
             }
             found += (await self._ask({"measures": [*define], "define": define})).rows[0]
+        if None in found:
+            self._check_null("levels", f"if some members of level {level!r} keep their earlier rows")
         return found
 
     async def _ask_both(self, levels: Sequence[str]) -> CellSet:
