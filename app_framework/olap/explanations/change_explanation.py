@@ -24,7 +24,7 @@ from app_framework.olap.explanations.missing_values import AMOUNT_KINDS, counts_
 from app_framework.olap.long_queries import is_long, run_off_loop
 from app_framework.olap.manager import Manager
 from app_framework.olap.model.additivity import Additivity
-from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Shift
+from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Lookup, Per, Shift
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, built_on
 from app_framework.olap.model.language import ROWS_BEHIND
 from app_framework.olap.periods.cube_periods import pin_periods
@@ -144,9 +144,11 @@ async def _read_model(manager: Manager, cube: str, change_query: ChangeQuery) ->
 
 
 def _reads_other_times(model: CubeModel, name: str) -> bool:
-    """Return whether a measure moves along a level or ignores filters, so that it may read rows outside a period."""
-    steps = (one.calculation for one in built_on([name], model.measures) if isinstance(one, CalculatedMeasure))
-    return any(
+    """Return whether a measure moves along a level, ignores filters or looks up the rate of a period's last day."""
+    steps = [one.calculation for one in built_on([name], model.measures) if isinstance(one, CalculatedMeasure)]
+    lookups = [step for step in steps if isinstance(step, Lookup)]
+    dates = {level for lookup in lookups for level, column in lookup.by if column.name == lookup.latest}
+    return not dates <= {level for step in steps if isinstance(step, Per) for level in step.levels} or any(
         isinstance(step, At | Closing | Cumulative | DateShift | Shift) or getattr(step, "ignored", None)
         for step in steps
     )
@@ -219,20 +221,22 @@ class _Explainer:
             await self._compare_with_queries()
         for place, total, rows in zip(("from", "to"), self._totals, cells.rows[0][2:], strict=True):
             if total is None:
-                self._check_null(place, f"in the period `{place}`", has_rows=bool(rows))
+                self._check_null(place, f"in the period `{place}`", rows)
         return self._totals
 
-    def _check_null(self, place: str, circumstance: str, *, has_rows: bool = False) -> None:
-        """Refuse to subtract a null that means "unknown", such as the mean of no rows."""
+    def _check_null(self, place: str, circumstance: str, rows: int | None) -> None:
+        """Refuse to subtract a null that means "unknown", such as the mean of no rows.
+
+        There is no number of `rows` under a filter on a level that the fact table lacks.
+        """
         if self._model is None:
             is_zero = self._described["kind"] in AMOUNT_KINDS or read_exceptions(self._described) is not None
         else:
-            is_zero = counts_as_zero(self._model, self._measure, has_rows=has_rows)
-        if not is_zero:
-            text = (
-                f"measure {self._change_query.measure!r} has no value {circumstance}, so there is no difference."
-                " If no value means 0, say so in a formula with `coalesce`."
-            )
+            is_zero = counts_as_zero(self._model, self._measure, has_rows=bool(rows))
+        if rows is None or not is_zero:
+            text = f"measure {self._change_query.measure!r} has no value {circumstance}, so there is no difference."
+            advice = self.hints if rows is None else ["If no value means 0, say so in a formula with `coalesce`."]
+            text = " ".join([text, *advice])
             raise QueryError.of([QueryProblem(INVALID_QUERY, place, text)])
 
     async def _compare_with_queries(self) -> None:
@@ -244,11 +248,16 @@ class _Explainer:
         for period, total in zip((change_query.before, change_query.after), self._totals, strict=True):
             cells = await self._manager.query(self._cube, self._manager.read(self._cube, self._write_query(period)))
             self.hints += [hint for hint in cells.hints if hint not in self.hints]
-            if self._reads_other_times and not _is_sum(total, [row[0] for row in cells.rows]):
+            if not _is_sum(total, [row[0] for row in cells.rows]):
                 text = (
                     f"measure {change_query.measure!r} also depends on rows outside of the periods, as a running total"
                     " does, so its change cannot be broken down. Explain the measure that it is computed from."
                 )
+                if not self._reads_other_times:
+                    text = (
+                        f"measure {change_query.measure!r} cannot be compared, because one of the periods filters a"
+                        " level that one of its fact tables lacks, as days that cut the month of a budget do."
+                    )
                 if await self._has_changed():
                     text = "the rows in the engine changed while they were read. Try again."
                 raise QueryError.of([QueryProblem(INVALID_QUERY, "measure", text)])
@@ -392,20 +401,29 @@ class _Explainer:
 
     async def _without_change(self, level: str, *groups: Sequence[Any]) -> Sequence[Any]:
         """Return the measure in the second period for each group of members, as if they had their rows of the first."""
+        found = await self._mix_periods(self._change_query.measure, {}, level, groups)
+        if lacking := [members for members, value in zip(groups, found, strict=True) if value is None]:
+            count = f"{ROWS_BEHIND}{self._measure}"
+            for rows in {*await self._mix_periods(count, {count: {"count": "*"}}, level, lacking)}:
+                self._check_null("levels", f"if some members of level {level!r} keep their earlier rows", rows)
+        return found
+
+    async def _mix_periods(
+        self, measure: str, define: Mapping[str, Any], level: str, groups: Sequence[Sequence[Any]]
+    ) -> Sequence[Any]:
+        """Return a measure for each group, over its rows of the first period and those of all others of the second."""
         change_query = self._change_query
         found = list[Any]()
-        at_once = max(1, DEFINED_MAX - len(change_query.scope.get("define", ())))
+        at_once = max(1, DEFINED_MAX - len(change_query.scope.get("define", ())) - len(define))
         for first in range(0, len(groups), at_once):
-            define = {
+            mixed = {
                 f"without {number}": {
-                    "filter": change_query.measure,
+                    "filter": measure,
                     "any": [{**change_query.after, level: {"not": members}}, {**change_query.before, level: members}],
                 }
                 for number, members in enumerate(groups[first : first + at_once])
             }
-            found += (await self._ask({"measures": [*define], "define": define})).rows[0]
-        if None in found:
-            self._check_null("levels", f"if some members of level {level!r} keep their earlier rows")
+            found += (await self._ask({"measures": [*mixed], "define": {**define, **mixed}})).rows[0]
         return found
 
     async def _ask_both(self, levels: Sequence[str]) -> CellSet:

@@ -8,7 +8,7 @@ from tests.studio.shop import AUTO
 pytestmark = pytest.mark.promise
 
 FILES = {
-    "sales.csv": "month,shop,amount,cost\n1,a,10,4\n1,b,6,1\n2,a,20,\n3,c,8,0\n4,a,9,3\n",
+    "sales.csv": "month,shop,amount,cost\n1,a,10,4\n1,b,6,1\n2,a,20,\n3,c,8,0\n4,a,9,3\n5,a,7,2\n5,b,50,\n",
     "rates.csv": "month,rate\n1,0.5\n4,0.25\n",
 }
 MODEL = """
@@ -32,6 +32,8 @@ schemas:
           markup: {formula: amount / cost}
           rate: {lookup: rates.rate, by: {month: month}}
           converted: {formula: amount * rate}
+          factor: {lookup: rates.rate, where: {month: 7}}
+          scaled: {formula: amount * factor}
 """
 WITHOUT_ROWS, WITHOUT_COST, FREE = 9, 2, 3
 
@@ -80,8 +82,15 @@ def test_an_unknown_value_has_no_change(explain, measure, month):
     assert "has no value in the period `from`" in explain(measure, month, 1)["detail"]
 
 
-def test_a_lookup_that_is_null_in_totals_has_no_change(explain):
-    assert "has no value in the period `from`" in explain("converted", 1, 4)["detail"]
+@pytest.mark.parametrize("measure", ["converted", "scaled"])
+def test_an_amount_without_a_rate_has_no_change(explain, measure):
+    assert "has no value in the period `from`" in explain(measure, 1, 4)["detail"]
+
+
+def test_a_difference_has_effects_unless_a_member_lacks_an_operand(explain):
+    (level,) = explain("profit", WITHOUT_ROWS, 1)["levels"]
+    assert {member["member"]: member["effect"] for member in level["members"]} == {"a": 6, "b": 5}
+    assert "keep their earlier rows" in explain("profit", WITHOUT_ROWS, 5, levels=["shop"])["detail"]
 
 
 def test_a_level_is_left_out_if_an_effect_is_unknown(explain):

@@ -210,9 +210,11 @@ def read_latest_row(demand: Demand, lookup: Lookup) -> Derivation | None:
     shown = frozenset(one for one in demand.groupings if cuboid.path(level, one) and not cuboid.list_displaced([level]))
     if shown == demand.groupings or level.type.family not in TIMES:
         return None
-    demand = demand.with_derived(ROWS)
-    last = _fit_last_member(demand, LastMember((level,), ROWS.name, empty=True))
-    return _read_at_end(demand, AtEnd(f"#each {demand.name}", demand.name, last), shown)
+    dated = demand.time.list_applications([level])  # the day must not depend on the other measures of the query
+    rows = _find_row_count(replace(ROWS, applications=dated), demand.known)
+    demand = demand.with_derived(rows)
+    last = _fit_last_member(demand, LastMember((level,), rows.name, empty=True, applications=dated))
+    return _read_at_end(demand, AtEnd(f"#each {demand.name}", demand.name, last, applications=dated), shown)
 
 
 def _read_at_end(demand: Demand, end: AtEnd, shown: frozenset[int]) -> Derivation:
