@@ -30,6 +30,7 @@ from app_framework.olap.planner.derivations.carried_cells import is_carried
 from app_framework.olap.planner.derivations.shifted_cells import name_found
 from app_framework.olap.planner.first_cells import keep_first_cells
 from app_framework.olap.planner.joins import SharedJoins
+from app_framework.olap.planner.reach import write_found
 from app_framework.olap.planner.stages.columns import CellColumns
 from app_framework.olap.planner.stages.inputs import StatementRows
 from app_framework.olap.planner.stages.tables import StatementTables
@@ -142,10 +143,10 @@ class JoinWriter:
             )
             table = self.tables.add("firsts", firsts)
         there = ""
-        is_open = isinstance(calculation, Per) and inner.cuboid.has_members_without_rows
-        if is_open and (looking := self.plan.along_time(inner, of.name)):
-            known = (f"{quote(name)} IS NOT NULL" for name in looking)
-            there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}"
+        if isinstance(calculation, Per) and inner.cuboid.has_members_without_rows:
+            known = [f"{quote(name)} IS NOT NULL" for name in self.plan.along_time(inner, of.name)]
+            known += [write_found(fixed, self.plan.known) for fixed in self.plan.list_fixed(inner, calculation)]
+            there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}" if known else ""
         write = partial(finer_join, calculation, table, view.cuboid, self.columns.list_groupings(view))
         value = joins.add_aggregate(write, table, aggregate_finer(calculation, of, inner.cuboid, there))
         is_count = isinstance(calculation, Per) and calculation.aggregation.name in COUNTS
