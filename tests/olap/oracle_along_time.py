@@ -304,6 +304,12 @@ class Oracle:
         """Return whether a measure is compared in a cell: if that has rows, or the measure may need none."""
         return not cell.members or bool(self.rows_of(replace(cell, fixed=())) or self._list_ways(name, cell.where))
 
+    def finds_fixed(self, name: str, cell: Cell, outer: Cell) -> bool:
+        """Return whether an `at` within a measure brings a value into a cell without rows."""
+        read = {**cell.where, **{level: [member] for level, member in outer.members.items()}}
+        fixed = (one for one in self._list_carried(name, read) if any(e.fixes for e in self.list_parts(one)))
+        return any(self._finds_value(one, cell) for one in fixed)
+
     def _finds_value(self, name: str, cell: Cell) -> bool:
         """Return whether a measure finds something for a cell without rows. A count of 0 finds nothing."""
         measure = self.measures[name]
@@ -744,7 +750,9 @@ def per(of: str, levels: Sequence[str], aggregate: Aggregate) -> Measure:
         days = [each.members for each in oracle.cells(cell.of_time(), [name for name in more if name in TIME])]
         others = [each.members for each in oracle.cells(Cell({}, {}), [name for name in more if name not in TIME])]
         finer = [cell.at({**day, **other}) for day, other in product(days, others)]
-        known = [each for each in finer if oracle.rows_of(each) or oracle.looks_at(of, each)]
+        known = [
+            one for one in finer if oracle.rows_of(one) or oracle.looks_at(of, one) or oracle.finds_fixed(of, one, cell)
+        ]
         return over(aggregate, [oracle.value(of, each) for each in known])
 
     return Measure(compute, of=of)

@@ -1,4 +1,4 @@
-"""`per` aggregates the cells that a query by its levels shows, also those that have only a value of `at`."""
+"""`per` aggregates the cells that a query for its cell shows by its levels, also those with only a value of `at`."""
 
 import itertools
 from collections import defaultdict
@@ -39,6 +39,7 @@ FILTERS = [
     {"shop": "a", "month": 2},
     {"kind": "actual"},
 ]
+AS_FILTERS = {"kind": ["actual", "plan"], "shop": ["a", "b"]}
 SHOWN = [[], ["year", "month"], ["shop"], ["kind"]]
 
 
@@ -69,17 +70,26 @@ def test_a_member_counts_that_has_rows_only_at_the_fixed_one(ask):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("members", MEMBERS, ids=str)
-@pytest.mark.parametrize("formula", ["fixed", "coalesce(units, 0) - coalesce(fixed, 0)", "counted"])
+@pytest.mark.parametrize(
+    "formula",
+    [
+        "coalesce(units, 0) - coalesce(fixed, 0)",
+        *(pytest.param(one, marks=pytest.mark.acceptance) for one in ("fixed", "units - fixed", "counted", "filtered")),
+    ],
+)
 def test_per_agrees_with_the_finer_query(ask, members, formula):
     define = {
         "fixed": {"at": "units", "members": members},
         "counted": {"at": "lines", "members": members},
+        "filtered": {"filter": "counted", "where": {"item": {"not": ["jam"]}}},
         "value": {"formula": formula},
     }
     for where, levels, finer in itertools.product(FILTERS, SHOWN, (["item"], ["date"])):
         values = defaultdict(list)
-        for *cell, value in ask("value", [*levels, *finer], define=define, where=where):
-            values[*cell[: len(levels)]] += [value] * (value is not None)
+        filters = [{level: one} for level in levels if level not in where for one in AS_FILTERS.get(level, ())]
+        for one in filters or [{}]:
+            for *cell, value in ask("value", [*levels, *finer], define=define, where=where | one):
+                values[*cell[: len(levels)]] += [value] * (value is not None)
         mean = {"m": {"per": finer, "aggregate": "avg", "of": "value"}}
         found = {(*cell,): one for *cell, one in ask("m", levels, define=define | mean, where=where) if one is not None}
         expected = {cell: sum(each) / len(each) for cell, each in values.items() if each}

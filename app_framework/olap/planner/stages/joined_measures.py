@@ -26,7 +26,7 @@ from app_framework.olap.model.cube_model import CalculatedMeasure, Measure
 from app_framework.olap.planner.calculation_plan import CalculationPlan
 from app_framework.olap.planner.cells import EMPTY, listed
 from app_framework.olap.planner.cuboids import GROUPING, Cuboid, CuboidView, is_unfiltered
-from app_framework.olap.planner.derivations.carried_cells import is_carried
+from app_framework.olap.planner.derivations.carried_cells import is_carried, list_fixed_operands
 from app_framework.olap.planner.derivations.shifted_cells import name_found
 from app_framework.olap.planner.first_cells import keep_first_cells
 from app_framework.olap.planner.joins import SharedJoins
@@ -145,7 +145,8 @@ class JoinWriter:
         there = ""
         if isinstance(calculation, Per) and inner.cuboid.has_members_without_rows:
             known = [f"{quote(name)} IS NOT NULL" for name in self.plan.along_time(inner, of.name)]
-            known += [write_found(fixed, self.plan.known) for fixed in self.plan.list_fixed(inner, calculation)]
+            fixed = list_fixed_operands(calculation, self.plan.known)
+            known += [write_found(one, self.plan.known) for one in fixed if one.name in self.plan.views[inner]]
             there = f"{quote(EMPTY)} IS NULL OR {' OR '.join(known)}" if known else ""
         write = partial(finer_join, calculation, table, view.cuboid, self.columns.list_groupings(view))
         value = joins.add_aggregate(write, table, aggregate_finer(calculation, of, inner.cuboid, there))
