@@ -221,7 +221,7 @@ class _Explainer:
             await self._compare_with_queries()
         for place, total, rows in zip(("from", "to"), self._totals, cells.rows[0][2:], strict=True):
             if total is None:
-                self._check_null(place, f"in the period `{place}`", rows)
+                self._check_null(place, f"in the period `{place}`", cast("int | None", rows))
         return self._totals
 
     def _check_null(self, place: str, circumstance: str, rows: int | None) -> None:

@@ -65,7 +65,7 @@ def list_hinted_requests(measures, levels, turn):
     where = {"licence": {"not": ["ant licence 0"]}}
     if "beside" in measures:  # a measure of another part, without the levels
         query = {"measures": ["shipped", "beside"], "levels": ["driver"]}
-        change = {"measure": "beside", **MONTHS, "levels": ["into"]}
+        change = {"measure": "of_both", **MONTHS}
     else:
         query = {"measures": ["shipped", "so_far"], "levels": ["driver", "year", "month"]}
         query |= {"where": where} if "licence" in levels else {}
