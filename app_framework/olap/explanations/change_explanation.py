@@ -227,15 +227,16 @@ class _Explainer:
     def _check_null(self, place: str, circumstance: str, rows: int | None) -> None:
         """Refuse to subtract a null that means "unknown", such as the mean of no rows.
 
-        There is no number of `rows` under a filter on a level that the fact table lacks.
+        If a fact table lacks a filtered level, a hint says so, and only other tables have a number of `rows`.
         """
+        is_cut = rows is None or bool(rows and self.hints)
         if self._model is None:
             is_zero = self._described["kind"] in AMOUNT_KINDS or read_exceptions(self._described) is not None
         else:
             is_zero = counts_as_zero(self._model, self._measure, has_rows=bool(rows))
-        if rows is None or not is_zero:
+        if is_cut or not is_zero:
             text = f"measure {self._change_query.measure!r} has no value {circumstance}, so there is no difference."
-            advice = self.hints if rows is None else ["If no value means 0, say so in a formula with `coalesce`."]
+            advice = self.hints if is_cut else ["If no value means 0, say so in a formula with `coalesce`."]
             text = " ".join([text, *advice])
             raise QueryError.of([QueryProblem(INVALID_QUERY, place, text)])
 

@@ -79,6 +79,7 @@ def test_a_whole_month_of_a_budget_is_not_compared_with_a_cut_one(post, measure)
     assert "days that cut the month of a budget" in found["detail"]
 
 
-def test_a_budget_has_no_change_between_days(post):
-    found = post("explain-change", measure="target", to={"date": "2025-02-10"}, **{"from": {"date": "2025-01-10"}})
+@pytest.mark.parametrize("measure", ["target", "gap"])
+def test_a_budget_has_no_change_between_days(post, measure):
+    found = post("explain-change", measure=measure, to={"date": "2025-02-10"}, **{"from": {"date": "2025-01-10"}})
     assert "has no value in the period `from`" in found["detail"]

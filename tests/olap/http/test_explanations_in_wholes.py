@@ -107,11 +107,16 @@ def test_a_level_from_a_measure_of_another_part_is_left_out_or_refused_by_its_na
 
 
 def test_an_explanation_has_the_hints_of_a_query_also_for_assistants(client):
-    query = {"measures": ["variance"], "where": DAYS["to"]}
+    query = {"measures": ["variance"], "where": {"item": "tea"}}
     hints = client.post("/cubes/shop/query", json=query).json()["hints"]
-    request = DAYS | {"levels": ["shop"]}
+    request = MONTHS | {"levels": ["shop"], "where": {"item": "tea"}}
     assert explain(client, "variance", request).json()["hints"] == hints
     path, call = call_tool("explain_change", cube="shop", measure="variance", **request)
     assert client.post(path, json=call).json()["result"]["structuredContent"]["hints"] == hints
     assert "hints" not in explain(client, "sold", request).json()
     assert "hints" not in explain(client, "variance", MONTHS).json()
+
+
+def test_periods_that_cut_a_budget_are_refused_with_the_hint_of_a_query(client):
+    (hint,) = client.post("/cubes/shop/query", json={"measures": ["variance"], "where": DAYS["to"]}).json()["hints"]
+    assert hint in explain(client, "variance", DAYS).json()["detail"]

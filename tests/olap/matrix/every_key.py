@@ -193,8 +193,7 @@ def whole(couriers):
             # The second part has no level of the first one. So it changes no result, and its own results have hints.
             other = {"base": "factors", "dimensions": {"Target": ["into"]}, "measures": {"beside": {"sum": "factor"}}}
             parts = {f"{name}_part": {"base": "parcels", **cube}, f"{name}_beside": other}
-            both = {"of_both": {"formula": "shipped + coalesce(beside, 0)"}} if name == "shipping" else {}
-            schema["cubes"][name] = {"dimensions": above, "parts": parts, "measures": both}
+            schema["cubes"][name] = {"dimensions": above, "parts": parts}
             settings["security"]["cube-rules"].append({"cube": f"{name}_beside", "groups": "*"})
         return start_node(couriers, settings, MessagingAutoConfiguration, DistributionAutoConfiguration)
 

@@ -21,7 +21,7 @@ SHAPE_WORDS = {
     "change": "explanation",
     "proof": "proof",
 }
-OF_OTHER_PART = ("beside", "of_both", "into")
+OF_OTHER_PART = ("beside", "into")
 """The names that only the whole has."""
 MEMBERS = "GET /cubes/{cube}/members"
 FOLLOWED = {"measures": ["shipped"], "levels": ["firm", "speed"]}

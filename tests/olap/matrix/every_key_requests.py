@@ -65,11 +65,10 @@ def list_hinted_requests(measures, levels, turn):
     where = {"licence": {"not": ["ant licence 0"]}}
     if "beside" in measures:  # a measure of another part, without the levels
         query = {"measures": ["shipped", "beside"], "levels": ["driver"]}
-        change = {"measure": "of_both", **MONTHS}
     else:
         query = {"measures": ["shipped", "so_far"], "levels": ["driver", "year", "month"]}
         query |= {"where": where} if "licence" in levels else {}
-        change = {"measure": "shipped", **MONTHS, "levels": ["service"], "where": where}
+    change = {"measure": "shipped", **MONTHS, "levels": ["service"], "where": where}
     for name in list_outputs("cells")[turn::2]:
         if "where" not in query or "/sql" not in name:  # SQL has no `not` that keeps a fact by another member
             yield name, query
