@@ -134,11 +134,13 @@ class MeasureOverflowError(QueryError):
 
     Attributes:
         measure: the measure's name.
+        reason: why it cannot be computed.
     """
 
     def __init__(self, measure: str, field: str, reason: str) -> None:
         super().__init__([QueryProblem(INVALID_QUERY, field, f"measure {measure!r} cannot be computed: {reason}")])
         self.measure = measure
+        self.reason = reason
 
 
 @dataclass(eq=False)

@@ -18,7 +18,7 @@ from typing import Any, cast
 from app_framework._internal.additivity import read_exceptions
 from app_framework._internal.result_warnings import write_warnings
 from app_framework.olap.cellset import CellSet
-from app_framework.olap.errors import INVALID_QUERY, QueryError, QueryProblem
+from app_framework.olap.errors import INVALID_QUERY, MeasureOverflowError, QueryError, QueryProblem
 from app_framework.olap.explanations.compared_times import list_compared_times, list_source_levels
 from app_framework.olap.explanations.missing_values import AMOUNT_KINDS, counts_as_zero
 from app_framework.olap.long_queries import is_long, run_off_loop
@@ -448,7 +448,10 @@ class _Explainer:
         shared = self._write_query({})
         shared |= {"any": [change_query.before, change_query.after]} if self._reads_periods else {}
         document = {**shared, **query, "define": {**shared.get("define", {}), **query["define"]}}
-        cells = await self._manager.query(self._cube, self._manager.read(self._cube, document))
+        try:
+            cells = await self._manager.query(self._cube, self._manager.read(self._cube, document))
+        except MeasureOverflowError as error:  # it names a measure of this query, which the user does not know
+            raise MeasureOverflowError(change_query.measure, "measure", error.reason) from error
         self.missing += [warning for warning in cells.missing if warning not in self.missing]
         return cells
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from app_framework._internal.worklist import Worklist
-from app_framework.olap.model.additivity import Additivity, list_divisors
+from app_framework.olap.model.additivity import Additivity, Node, is_zero, list_divisors, list_operands
 from app_framework.olap.model.aggregation import ADDITIVE, COUNTS
 from app_framework.olap.model.calculation import At, Closing, Cumulative, DateShift, Filtered, Shift, Signed
 from app_framework.olap.model.cube_model import AggregateMeasure, CalculatedMeasure, CubeModel, FormulaMeasure
@@ -28,10 +28,41 @@ def counts_as_zero(model: CubeModel, name: str, *, has_rows: bool) -> bool:
             left.add([step.of])
         elif isinstance(measure, FormulaMeasure) and measure.expression:
             amounts = [one for one in measure.uses if model.measures[one].kind != LOOKUP]
-            is_ratio = not {*amounts}.isdisjoint(list_divisors(measure.expression.narrow_tree))
-            if is_ratio or not amounts or (has_rows and not (adds_up and len(amounts) == len(measure.uses))):
+            tree = measure.expression.narrow_tree
+            if not {*amounts}.isdisjoint(list_divisors(tree)) or not _vanishes(tree, amounts):
+                return False
+            if has_rows and not (adds_up and len(amounts) == len(measure.uses)):
                 return False
             left.add(amounts)
         elif not adds_up and not (isinstance(measure, AggregateMeasure) and measure.kind in AMOUNT_KINDS):
             return False
     return True
+
+
+def _vanishes(node: Node, amounts: list[str]) -> bool:
+    """Return whether a part of a formula is nothing if its amounts are, unlike `amount + 100` or `amount / 0`."""
+    operands = list_operands(node)
+    match node.get("function_name") or node["class"]:
+        case "COLUMN_REF":
+            return node["column_names"][-1] in amounts
+        case "CONSTANT":
+            return is_zero(node) or node["literal"]["kind"] == "NULL_LITERAL"
+        case "*":
+            return any(_vanishes(operand, amounts) for operand in operands)
+        case "/" | "//":
+            return _vanishes(operands[0], amounts) and not _vanishes(operands[1], amounts)
+        case "+" | "-" | "greatest" | "least":
+            parts = operands
+        case "OPERATOR" if node["type"] == "OPERATOR_COALESCE":
+            parts = operands
+        case "abs" | "ceil" | "floor" | "round" | "trunc" | "nullif" | "list_sum" | "list_extract":
+            parts = operands[:1]
+        case "if":
+            parts = operands[1:]
+        case "CASE":
+            parts = [*(check["then_expr"] for check in node["case_checks"]), node["else_expr"]]
+        case "CAST":
+            parts = [node["child"]]
+        case _:
+            return False
+    return all(_vanishes(part, amounts) for part in parts)

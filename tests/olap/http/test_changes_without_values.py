@@ -30,8 +30,13 @@ schemas:
           mean_or_zero: {formula: "coalesce(mean, 0)"}
           profit: {formula: amount - cost}
           markup: {formula: amount / cost}
+          with_fee: {formula: amount + 100}
+          by_zero: {formula: amount / 0}
+          halved: {formula: "round(-amount / 2, 1)"}
+          gain: {formula: case when amount > cost then amount - cost end}
           rate: {lookup: rates.rate, by: {month: month}}
           converted: {formula: amount * rate}
+          monthly: {per: [month], aggregate: sum, of: converted}
           factor: {lookup: rates.rate, where: {month: 7}}
           scaled: {formula: amount * factor}
 """
@@ -60,6 +65,8 @@ def explain(tmp_path_factory):
         ("shops", WITHOUT_ROWS, -2),
         ("profit", WITHOUT_ROWS, -11),
         ("mean_or_zero", WITHOUT_ROWS, -8),
+        ("halved", WITHOUT_ROWS, 8),
+        ("gain", WITHOUT_ROWS, -11),
     ],
 )
 def test_a_missing_amount_is_zero(explain, measure, month, change):
@@ -75,6 +82,7 @@ def test_a_missing_amount_is_zero(explain, measure, month, change):
         ("markup", WITHOUT_ROWS),
         ("markup", FREE),
         ("profit", WITHOUT_COST),
+        ("with_fee", WITHOUT_ROWS),
     ],
 )
 def test_an_unknown_value_has_no_change(explain, measure, month):
@@ -82,9 +90,13 @@ def test_an_unknown_value_has_no_change(explain, measure, month):
     assert "has no value in the period `from`" in explain(measure, month, 1)["detail"]
 
 
-@pytest.mark.parametrize("measure", ["converted", "scaled"])
-def test_an_amount_without_a_rate_has_no_change(explain, measure):
+@pytest.mark.parametrize("measure", ["converted", "scaled", "by_zero"])
+def test_an_amount_without_a_factor_has_no_change(explain, measure):
     assert "has no value in the period `from`" in explain(measure, 1, 4)["detail"]
+
+
+def test_a_refusal_of_the_cube_names_the_measure_of_the_request(explain):
+    assert "measure 'monthly' cannot be computed: a lookup finds no value" in explain("monthly", 1, 2)["detail"]
 
 
 def test_a_difference_has_effects_unless_a_member_lacks_an_operand(explain):
