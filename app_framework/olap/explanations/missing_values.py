@@ -50,7 +50,7 @@ def _vanishes(node: Node, amounts: list[str]) -> bool:
         case "*":
             return any(_vanishes(operand, amounts) for operand in operands)
         case "/" | "//":
-            return _vanishes(operands[0], amounts) and not _vanishes(operands[1], amounts)
+            return _vanishes(operands[0], amounts) and _is_divisor(operands[1])
         case "+" | "-" | "greatest" | "least":
             parts = operands
         case "OPERATOR" if node["type"] == "OPERATOR_COALESCE":
@@ -66,3 +66,19 @@ def _vanishes(node: Node, amounts: list[str]) -> bool:
         case _:
             return False
     return all(_vanishes(part, amounts) for part in parts)
+
+
+def _is_divisor(node: Node) -> bool:
+    """Return whether a part of a formula is a product of lookups and of numbers other than 0."""
+    operands = list_operands(node)
+    match node.get("function_name") or node["class"]:
+        case "COLUMN_REF":
+            return True
+        case "CONSTANT":
+            return not _vanishes(node, [])
+        case "nullif":  # the parser puts it around every divisor
+            return _is_divisor(operands[0]) and is_zero(operands[1])
+        case "*":
+            return all(map(_is_divisor, operands))
+        case _:
+            return False

@@ -32,6 +32,8 @@ schemas:
           markup: {formula: amount / cost}
           with_fee: {formula: amount + 100}
           by_zero: {formula: amount / 0}
+          by_difference: {formula: amount / (1 - 1)}
+          quartered: {formula: amount / (2 * 2)}
           halved: {formula: "round(-amount / 2, 1)"}
           gain: {formula: case when amount > cost then amount - cost end}
           rate: {lookup: rates.rate, by: {month: month}}
@@ -66,6 +68,7 @@ def explain(tmp_path_factory):
         ("profit", WITHOUT_ROWS, -11),
         ("mean_or_zero", WITHOUT_ROWS, -8),
         ("halved", WITHOUT_ROWS, 8),
+        ("quartered", WITHOUT_ROWS, -4),
         ("gain", WITHOUT_ROWS, -11),
     ],
 )
@@ -90,7 +93,7 @@ def test_an_unknown_value_has_no_change(explain, measure, month):
     assert "has no value in the period `from`" in explain(measure, month, 1)["detail"]
 
 
-@pytest.mark.parametrize("measure", ["converted", "scaled", "by_zero"])
+@pytest.mark.parametrize("measure", ["converted", "scaled", "by_zero", "by_difference"])
 def test_an_amount_without_a_factor_has_no_change(explain, measure):
     assert "has no value in the period `from`" in explain(measure, 1, 4)["detail"]
 
