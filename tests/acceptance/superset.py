@@ -19,10 +19,11 @@ from tests.chromium import FLAGS, PATH
 
 PROGRAM = Path(__file__).parents[2] / ".make/superset/bin/superset"
 INSTALL = (
-    "python3 -m venv .make/superset && .make/superset/bin/pip install "
+    "python3.11 -m venv .make/superset && .make/superset/bin/pip install "
     "'apache-superset==6.1.*' 'flask-caching<2.4' cachetools rich psycopg2-binary"
 )
-"""Superset 6.1 imports two libraries that it does not require, and fails with a later version of a third."""
+"""Superset 6.1 imports two libraries that it does not require, and fails with a later version of a third.
+The NumPy that it needs has no build for this project's Python."""
 
 ONLY_THIS_MACHINE = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
 """Pages of Superset load fonts, and report visits, elsewhere."""
